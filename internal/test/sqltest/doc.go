@@ -1,40 +1,38 @@
-// Package sqltest gives tests a PostgreSQL, a MariaDB or a MySQL of their own: real servers on
-// free ports of the loopback interface, with everything they keep in one temporary
-// folder. A database service that runs on the machine is left alone.
+// Package sqltest starts PostgreSQL, MariaDB and MySQL servers for tests. Each server listens on a free loopback port
+// and keeps its files in one temporary directory. Database services already running on the host aren't affected.
 //
-// A server starts from a copy of an empty data folder, which is kept in lockkeeper-tests in the user's folder for
-// caches. The tests of a process share one server of each kind, and each test has its own database on it:
+// Servers start from a copy of an empty data directory, cached under lockkeeper-tests in the user's cache directory.
+// Tests in the same process share one server of each kind, with a separate database per test:
 //
 //	func TestSomething(t *testing.T) {
 //		url := sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)
 //		// postgres://lockkeeper@127.0.0.1:PORT/t1?sslmode=disable
 //	}
 //
-// A test that kills, stops or configures its server starts one for itself alone:
+// A test that kills, pauses or configures its server starts a dedicated one:
 //
 //	server := sqltest.Start(t, sqltest.MariaDB)
 //	url := server.NewDatabase(t) // mariadb://lockkeeper:lockkeeper@127.0.0.1:PORT/t1
 //	server.Kill()
 //	err := server.Restart() // same port, same data
 //
-// [StartGalera] starts several servers of MariaDB as one cluster.
+// [StartGalera] starts a MariaDB Galera cluster.
 //
-// [Run] is for programs that are not tests. A server ends with the process that started it, even if
-// that is killed, and its folder is removed.
+// [Run] starts a server outside a test. When the parent process exits or is killed, its servers are stopped and their
+// directories are removed.
 //
-// It is for this repository only, and uses nothing but the standard library, so that
-// the tests of the root module need no driver. It needs a Unix.
+// The package requires Unix. It has no third-party dependencies, so the root module's tests need no database driver.
 //
-// The package finds the programs as follows:
+// It locates the executables as follows:
 //
-//   - PostgreSQL: in the folder LOCKKEEPER_POSTGRES_BIN, else that of initdb in PATH,
+//   - PostgreSQL: in LOCKKEEPER_POSTGRES_BIN, else next to initdb in PATH,
 //     else the newest /usr/lib/postgresql/*/bin.
 //   - MariaDB: LOCKKEEPER_MARIADBD, else mariadbd or mysqld in PATH or /usr/sbin;
-//     mariadb-install-db and mariadb beside it or in PATH.
-//   - MySQL: LOCKKEEPER_MYSQLD, else where make deps-all puts it; mysql beside it.
-//   - Galera: libgalera_smm.so, where the packages of Linux distributions have it.
+//     mariadb-install-db and mariadb in the same directory or in PATH.
+//   - MySQL: LOCKKEEPER_MYSQLD, else where make deps-all puts it; mysql in the same directory.
+//   - Galera: libgalera_smm.so, where Linux distributions install it.
 //
-// Without them a test is skipped. With CI=true it fails, so that a run there is never green without
-// having tested them. Only MySQL is optional there too. With -short, tests on Galera are skipped, and so are those on
-// MySQL unless LOCKKEEPER_MYSQLD is set.
+// If a server isn't installed, its tests are skipped. With CI=true they fail instead, so that CI can't pass without
+// running them; only MySQL remains optional. -short skips the Galera tests, and the MySQL tests unless
+// LOCKKEEPER_MYSQLD is set.
 package sqltest

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// janitor waits until the process that started it has ended or closes the janitor's standard input.
-// Then it ends the server that was named last, and removes the folder. A killed PostgreSQL leaves a
-// small shared memory segment behind; its data folder names the segment.
+// janitor is a shell script that reads PIDs until its parent exits or closes the pipe. It then stops the last PID and
+// removes the directory. It also removes the shared memory segment that a killed PostgreSQL leaves behind, whose ID is
+// in postmaster.pid.
 const janitor = `
 dir=$1 quit=$2 pid=0
 while read -r line; do pid=$line; done
@@ -28,8 +28,8 @@ shm=$(sed -n '7s/.* //p' "$dir/data/postmaster.pid")
 rm -rf "$dir" || { sleep 1; rm -rf "$dir"; }
 `
 
-// A folder is a temporary folder. It is always removed, even if this process is killed, and its server
-// ends with it.
+// A folder is a server's temporary directory. Its janitor stops the server and removes the directory even if this
+// process is killed.
 type folder struct {
 	path    string
 	janitor *exec.Cmd
@@ -68,7 +68,7 @@ func newFolder(parent, quit string) (*folder, error) {
 
 	f := &folder{path: path, janitor: exec.Command("sh", "-c", janitor, "sh", path, quit)}
 	f.janitor.Dir = "/"
-	// Ctrl-C ends the processes of the terminal's group: this one must outlive them.
+	// Use a separate process group, so that the janitor survives Ctrl-C.
 	f.janitor.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if f.stdin, err = f.janitor.StdinPipe(); err == nil {
 		err = f.janitor.Start()
@@ -81,15 +81,15 @@ func newFolder(parent, quit string) (*folder, error) {
 	return f, nil
 }
 
-// watch names the process that has to end with this one; 0 is none.
+// watch sets the process that the janitor will stop. 0 means none.
 func (f *folder) watch(pid int) {
-	_, _ = io.WriteString(f.stdin, strconv.Itoa(pid)+"\n") // if the janitor has gone, remove notices
+	_, _ = io.WriteString(f.stdin, strconv.Itoa(pid)+"\n") // remove reports a janitor that has died
 }
 
-// remove removes the folder.
+// remove triggers the janitor and waits until the directory is deleted.
 func (f *folder) remove() error {
 	_ = f.stdin.Close() // the janitor waits for this
-	timer := time.AfterFunc(patience, func() { _ = f.janitor.Process.Kill() })
+	timer := time.AfterFunc(serverTimeout, func() { _ = f.janitor.Process.Kill() })
 	defer timer.Stop()
 
 	err := f.janitor.Wait()

@@ -13,14 +13,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// StartGalera runs a MariaDB Galera cluster for one test alone: nodes with the same data
-// that all take writes. A node can be paused, but not restarted.
+// StartGalera starts a dedicated MariaDB Galera cluster, in which every node accepts writes. Nodes can be paused, but
+// not restarted.
 func StartGalera(tb testing.TB, nodes int) []*Server {
 	tb.Helper()
 	testcost.Long(tb, "the tests on Galera")
 	cluster, err := runGalera(tb.Context(), nodes)
 	if err != nil {
-		giveUp(tb, MariaDB, err)
+		skipOrFail(tb, MariaDB, err)
 	}
 
 	for _, s := range cluster {
@@ -30,8 +30,7 @@ func StartGalera(tb testing.TB, nodes int) []*Server {
 	return cluster
 }
 
-// runGalera starts all nodes at once. It tries again with other ports if another program takes one
-// before Galera does.
+// runGalera starts all nodes concurrently. It retries with new ports if another program binds one first.
 func runGalera(ctx context.Context, nodes int) ([]*Server, error) {
 	library, err := findGalera()
 	if err != nil {
@@ -56,11 +55,10 @@ func findGalera() (string, error) {
 	return found[len(found)-1], nil
 }
 
-// runNodes starts the nodes of one cluster. One that fails ends the others, which would
-// wait for it.
+// runNodes starts the nodes of a cluster. If one fails, it stops the others, which would otherwise wait for it.
 func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error) {
 	var ports reservations
-	defer ports.release() // the nodes listen there by then
+	defer ports.release() // by then, the nodes have bound the ports
 
 	members, err := newMembers(library, nodes, &ports)
 	if err != nil {
@@ -82,7 +80,7 @@ func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error)
 
 	wg.Wait()
 	for i, s := range cluster {
-		if errs[i] == nil { // a busy machine must not make a node count as dead; set earlier, this would delay the start
+		if errs[i] == nil { // don't evict nodes on a busy host; setting this earlier would slow down startup
 			errs[i] = s.Exec(ctx, "", "SET GLOBAL wsrep_provider_options = 'evs.inactive_timeout=PT60S;evs.suspect_timeout=PT60S'")
 		}
 	}
@@ -102,10 +100,9 @@ func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error)
 
 // newMembers returns the options of each node of a new cluster.
 //
-// The nodes begin as those of a cluster that went down as a whole, and was idle. They have
-// the same state (grastate.dat) and know each other (gvwstate.dat), so that they go on
-// together when all are there, and none has to copy the data of another. See pc.recovery
-// in the manual: https://mariadb.com/docs/reference/mdb/wsrep_provider_options/pc.recovery/
+// The nodes start as if recovering from the outage of an entire idle cluster. They have the same state (grastate.dat)
+// and membership (gvwstate.dat), so the cluster forms without a state transfer once all are up. See pc.recovery:
+// https://mariadb.com/docs/reference/mdb/wsrep_provider_options/pc.recovery/
 func newMembers(library string, nodes int, ports *reservations) ([]Option, error) {
 	const state = "# GALERA saved state\nversion: 2.1\nuuid: 11111111-1111-11f0-8000-000000000000\nseqno: 0\nsafe_to_bootstrap: 0\n"
 	id := func(i int) string { return fmt.Sprintf("22222222-2222-11f0-8000-%012d", i+1) }
@@ -120,7 +117,7 @@ func newMembers(library string, nodes int, ports *reservations) ([]Option, error
 		view += "member: " + id(i) + " 0\n"
 	}
 
-	name := rand.Text() // it keeps out a node of another cluster that finds a port of this one
+	name := rand.Text() // a unique name rejects stray nodes from other clusters
 	members := make([]Option, nodes)
 	for i := range members {
 		members[i] = func(s *Server) {

@@ -13,18 +13,18 @@ import (
 )
 
 type mariadb struct {
-	server, install, shell string   // programs
-	fast                   []string // the arguments of fastArgs that only this kind of server knows
+	server, install, shell string   // paths of the executables
+	fast                   []string // additions to fastArgs that are specific to MariaDB or MySQL
 }
 
 func findMariaDB() (engine, error) {
 	m := &mariadb{server: os.Getenv("LOCKKEEPER_MARIADBD"), fast: []string{"--innodb-log-file-size=32M", "--debug-no-sync"}}
 	if m.server == "" {
-		m.server = program("", "mariadbd", "mysqld")
+		m.server = findExecutable("", "mariadbd", "mysqld")
 	}
 
-	m.install = program(filepath.Dir(m.server), "mariadb-install-db", "mysql_install_db")
-	m.shell = program(filepath.Dir(m.server), "mariadb", "mysql")
+	m.install = findExecutable(filepath.Dir(m.server), "mariadb-install-db", "mysql_install_db")
+	m.shell = findExecutable(filepath.Dir(m.server), "mariadb", "mysql")
 	if _, err := exec.LookPath(m.server); err != nil || m.install == "" || m.shell == "" {
 		return nil, fmt.Errorf("%w: MariaDB (LOCKKEEPER_MARIADBD, or mariadbd in PATH; mariadb-install-db; mariadb), which make deps installs", ErrNotInstalled)
 	}
@@ -32,11 +32,10 @@ func findMariaDB() (engine, error) {
 	return m, nil
 }
 
-// program looks for a program by its names, in a folder and its usual places. It
-// returns "" if there is none.
-func program(beside string, names ...string) string {
+// findExecutable searches dir, PATH and /usr/sbin for each name in turn. It returns "" if none is found.
+func findExecutable(dir string, names ...string) string {
 	for _, name := range names {
-		for _, path := range []string{filepath.Join(beside, name), name, filepath.Join("/usr/sbin", name)} {
+		for _, path := range []string{filepath.Join(dir, name), name, filepath.Join("/usr/sbin", name)} {
 			if path, err := exec.LookPath(path); err == nil {
 				return path
 			}
@@ -54,7 +53,7 @@ func (m *mariadb) run(ctx context.Context, program string, args ...string) *exec
 	return cmd
 }
 
-// asRoot returns the arguments without which a server refuses to run as root.
+// asRoot returns the arguments that let the server run as root, if necessary.
 func asRoot() []string {
 	if os.Getuid() == 0 {
 		return []string{"--user=root"}
@@ -63,7 +62,8 @@ func asRoot() []string {
 	return nil
 }
 
-// fastArgs keep a server from waiting for the disk. A commit still goes to the kernel, so it survives the process.
+// fastArgs returns the arguments that disable disk syncs. Commits still reach the kernel, so they survive a process
+// crash.
 func (m *mariadb) fastArgs() []string {
 	return append([]string{"--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync", "--innodb-doublewrite=0"}, m.fast...)
 }
@@ -72,9 +72,9 @@ func (m *mariadb) prepare(ctx context.Context, s *Server) error {
 	return m.prepareWith(ctx, s, m.install, "--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve")
 }
 
-// prepareWith makes the data with a program, and writes the statements that the server runs at each start.
+// prepareWith runs program to initialize the data directory, and writes the SQL that the server runs on every start.
 func (m *mariadb) prepareWith(ctx context.Context, s *Server, program string, args ...string) error {
-	args = append(args, "--datadir="+s.data(), "--tmpdir="+s.folder.path)
+	args = append(args, "--datadir="+s.dataDir(), "--tmpdir="+s.folder.path)
 	if err := s.initData(m.run(ctx, program, slices.Concat(args, asRoot(), m.fastArgs())...)); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (*mariadb) initFile(s *Server) string { return filepath.Join(s.folder.path,
 func (m *mariadb) command(s *Server) *exec.Cmd {
 	cmd := m.run(context.Background(), m.server, asRoot()...)
 	cmd.Args = append(cmd.Args,
-		"--datadir="+s.data(),
+		"--datadir="+s.dataDir(),
 		"--tmpdir="+s.folder.path,
 		"--bind-address=127.0.0.1",
 		"--port="+strconv.Itoa(s.port),
@@ -108,14 +108,14 @@ func (m *mariadb) command(s *Server) *exec.Cmd {
 		cmd.Args = append(cmd.Args, "--ssl-cert="+s.CertFile(), "--ssl-key="+s.keyFile())
 	}
 
-	endWithParent(cmd.SysProcAttr, syscall.SIGKILL)
+	killWithParent(cmd.SysProcAttr, syscall.SIGKILL)
 	return cmd
 }
 
-// ready has a colon: a node of Galera logs "..., ready for connections" some time before.
-func (*mariadb) ready() string { return ": ready for connections" }
-func (*mariadb) taken() string { return "Do you already have another" }
-func (*mariadb) quit() string  { return "KILL" }
+// readyMessage includes the colon, because a Galera node logs "..., ready for connections" earlier.
+func (*mariadb) readyMessage() string     { return ": ready for connections" }
+func (*mariadb) portInUseMessage() string { return "Do you already have another" }
+func (*mariadb) quitSignal() string       { return "KILL" }
 
 func (m *mariadb) client(ctx context.Context, s *Server, database, statement string) *exec.Cmd {
 	return m.run(ctx, m.shell, "--host=127.0.0.1", "--protocol=tcp", "--port="+strconv.Itoa(s.port),

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 )
 
-// mysql is like MariaDB, but for what is here.
+// mysql overrides the parts of the MariaDB engine that differ for MySQL.
 type mysql struct{ mariadb }
 
-// findMySQL also looks where make deps-all puts MySQL. Debian has no package of it.
+// findMySQL falls back to the copy that make deps-all installs, because Debian doesn't package MySQL.
 func findMySQL() (engine, error) {
 	m := &mysql{mariadb{fast: []string{"--loose-innodb-redo-log-capacity=32M"}}}
 	if m.server = os.Getenv("LOCKKEEPER_MYSQLD"); m.server == "" {
-		cache, _ := os.UserCacheDir() // without one, the program is not found
+		cache, _ := os.UserCacheDir() // on error, the lookup below fails
 		m.server = filepath.Join(cache, cacheFolder, "mysql/bin/mysqld")
 	}
 
@@ -35,6 +35,6 @@ func (m *mysql) prepare(ctx context.Context, s *Server) error {
 
 func (m *mysql) command(s *Server) *exec.Cmd {
 	cmd := m.mariadb.command(s)
-	cmd.Args = append(cmd.Args, "--mysqlx=OFF", "--skip-log-bin", "--max-allowed-packet=16M") // as large as MariaDB's
+	cmd.Args = append(cmd.Args, "--mysqlx=OFF", "--skip-log-bin", "--max-allowed-packet=16M") // MariaDB's packet limit
 	return cmd
 }

@@ -4,5 +4,5 @@ package sqltest
 
 import "syscall"
 
-// endWithParent has nothing to set here: the janitor of the folder ends the server.
-func endWithParent(*syscall.SysProcAttr, syscall.Signal) {}
+// killWithParent is a no-op on this platform, where only the janitor stops orphaned servers.
+func killWithParent(*syscall.SysProcAttr, syscall.Signal) {}

@@ -15,18 +15,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// IgnoresSettings makes a pooler accept the settings of a login, and drop them.
+// IgnoresSettings makes PgBouncer accept a client's startup parameters and silently discard them.
 const IgnoresSettings = "ignore_startup_parameters = idle_in_transaction_session_timeout, lock_timeout, statement_timeout, tcp_user_timeout, " +
 	"tcp_keepalives_idle, tcp_keepalives_interval, tcp_keepalives_count, search_path, options"
 
-// StartPooler puts PgBouncer in transaction mode before a PostgreSQL, and returns its address. Each transaction finds a
-// session without prepared statements. settings are further lines of https://www.pgbouncer.org/config.html.
+// StartPooler starts PgBouncer in transaction mode in front of a PostgreSQL server, and returns its address. Every
+// transaction starts without prepared statements. settings are extra config lines:
+// https://www.pgbouncer.org/config.html.
 func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string) {
 	tb.Helper()
 	testcost.Long(tb, "PgBouncer")
-	bouncer := program("/usr/sbin/pgbouncer", "pgbouncer")
+	bouncer := findExecutable("/usr/sbin/pgbouncer", "pgbouncer")
 	if _, err := exec.LookPath(bouncer); err != nil {
-		giveUp(tb, Postgres, fmt.Errorf("%w: pgbouncer, which make deps-all installs", ErrNotInstalled))
+		skipOrFail(tb, Postgres, fmt.Errorf("%w: pgbouncer, which make deps-all installs", ErrNotInstalled))
 	}
 
 	var ports reservations
@@ -47,18 +48,18 @@ func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string
 	}
 
 	cmd := exec.Command(bouncer, file)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: server.engine.(*postgres).as}
-	endWithParent(cmd.SysProcAttr, syscall.SIGKILL)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: server.engine.(*postgres).runAs}
+	killWithParent(cmd.SysProcAttr, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		tb.Fatal(err)
 	}
 
 	tb.Cleanup(func() {
-		_ = cmd.Process.Kill() // it fails if the process has ended
+		_ = cmd.Process.Kill() // fails if the process has already exited
 		_ = cmd.Wait()
 	})
 	addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(serverTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if conn, err := net.Dial("tcp", addr); err == nil {
 			_ = conn.Close() // nothing was sent
 			return addr

@@ -16,17 +16,17 @@ import (
 	"syscall"
 )
 
-// admin is the user with all rights, and on MariaDB also the password.
+// admin is the name of the superuser, and also its password on MariaDB.
 const admin = "lockkeeper"
 
-// guarded is a user that needs a password on PostgreSQL, once a test has made the role.
-const guarded = "guarded"
+// passwordUser is a PostgreSQL role that requires a password. Tests that use it must create it.
+const passwordUser = "guarded"
 
-// postgres runs the programs of one folder.
+// postgres is the engine for the PostgreSQL installation in bin.
 type postgres struct {
 	bin string
-	// PostgreSQL refuses to run as root: then it runs as this user.
-	as *syscall.Credential
+	// The user to switch to if this process is root, which PostgreSQL refuses to run as.
+	runAs *syscall.Credential
 }
 
 func findPostgres() (engine, error) {
@@ -58,14 +58,14 @@ func findPostgres() (engine, error) {
 			return nil, fmt.Errorf("sqltest: user %s: %w", name, err)
 		}
 
-		p.as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+		p.runAs = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		return p, nil
 	}
 
 	return nil, errors.New("sqltest: PostgreSQL does not run as root, and there is no user postgres or nobody")
 }
 
-// postgresFolders are the folders where the programs may be, the best first.
+// postgresFolders returns the directories to search for the executables, in order of preference.
 func postgresFolders() []string {
 	if bin := os.Getenv("LOCKKEEPER_POSTGRES_BIN"); bin != "" {
 		return []string{bin}
@@ -73,7 +73,7 @@ func postgresFolders() []string {
 
 	var folders []string
 	if path, err := exec.LookPath("initdb"); err == nil {
-		// The other programs are beside the program itself, not beside a link to it.
+		// The other executables are next to the symlink's target.
 		if path, err = filepath.EvalSymlinks(path); err == nil {
 			folders = append(folders, filepath.Dir(path))
 		}
@@ -86,7 +86,7 @@ func postgresFolders() []string {
 
 // major returns the version in /usr/lib/postgresql/VERSION/bin.
 func major(bin string) float64 {
-	v, _ := strconv.ParseFloat(filepath.Base(filepath.Dir(bin)), 64) // no number sorts last
+	v, _ := strconv.ParseFloat(filepath.Base(filepath.Dir(bin)), 64) // a non-numeric name sorts last
 	return v
 }
 
@@ -94,44 +94,44 @@ func (p *postgres) run(ctx context.Context, program string, args ...string) *exe
 	cmd := exec.CommandContext(ctx, filepath.Join(p.bin, program), args...)
 	// Ignore the user's own settings.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.as, Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.runAs, Setpgid: true}
 	return cmd
 }
 
-// giveFolder makes the server the owner of a folder and all in it.
-func (p *postgres) giveFolder(folder string) error {
-	if p.as == nil {
+// chownAll recursively makes the server's user the owner of a directory.
+func (p *postgres) chownAll(folder string) error {
+	if p.runAs == nil {
 		return nil
 	}
 
 	return filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, os.Lchown(path, int(p.as.Uid), int(p.as.Gid)))
+		return errors.Join(err, os.Lchown(path, int(p.runAs.Uid), int(p.runAs.Gid)))
 	})
 }
 
 func (p *postgres) prepare(ctx context.Context, s *Server) error {
-	if err := p.giveFolder(s.folder.path); err != nil {
+	if err := p.chownAll(s.folder.path); err != nil {
 		return err
 	}
 
 	// With --no-sync the files may not be on the disk yet. That matters only if the power fails.
-	initdb := p.run(ctx, "initdb", "--pgdata", s.data(), "--username", admin, "--auth", "trust",
+	initdb := p.run(ctx, "initdb", "--pgdata", s.dataDir(), "--username", admin, "--auth", "trust",
 		"--encoding", "UTF8", "--locale", "C", "--no-sync")
 	if err := s.initData(initdb); err != nil {
 		return err
 	}
 
-	if err := errors.Join(os.Chmod(s.data(), 0o700), p.giveFolder(s.data())); err != nil {
+	if err := errors.Join(os.Chmod(s.dataDir(), 0o700), p.chownAll(s.dataDir())); err != nil {
 		return err
 	}
 
-	hba := filepath.Join(s.data(), "pg_hba.conf")
+	hba := filepath.Join(s.dataDir(), "pg_hba.conf")
 	text, err := os.ReadFile(hba)
 	if err != nil {
 		return err
 	}
 
-	return os.WriteFile(hba, append([]byte("host all "+guarded+" 127.0.0.1/32 scram-sha-256\n"), text...), 0o600)
+	return os.WriteFile(hba, append([]byte("host all "+passwordUser+" 127.0.0.1/32 scram-sha-256\n"), text...), 0o600)
 }
 
 func (p *postgres) command(s *Server) *exec.Cmd {
@@ -141,7 +141,7 @@ func (p *postgres) command(s *Server) *exec.Cmd {
 		"unix_socket_directories=",
 		"max_connections=200",
 		"shared_buffers=64MB",
-		"dynamic_shared_memory_type=mmap", // in the folder, so that it goes with it
+		"dynamic_shared_memory_type=mmap", // stored in the data directory, and removed with it
 		"log_timezone=UTC",
 		"password_encryption=scram-sha-256", // the default since PostgreSQL 14
 	}
@@ -158,18 +158,18 @@ func (p *postgres) command(s *Server) *exec.Cmd {
 		settings = append(settings, "ssl=on", "ssl_cert_file="+s.CertFile(), "ssl_key_file="+s.keyFile())
 	}
 
-	cmd := p.run(context.Background(), "postgres", "-D", s.data())
+	cmd := p.run(context.Background(), "postgres", "-D", s.dataDir())
 	for _, setting := range settings {
 		cmd.Args = append(cmd.Args, "-c", setting)
 	}
 
-	endWithParent(cmd.SysProcAttr, syscall.SIGQUIT)
+	killWithParent(cmd.SysProcAttr, syscall.SIGQUIT)
 	return cmd
 }
 
-func (*postgres) ready() string { return "database system is ready to accept connections" }
-func (*postgres) taken() string { return "Address already in use" }
-func (*postgres) quit() string  { return "QUIT" }
+func (*postgres) readyMessage() string     { return "database system is ready to accept connections" }
+func (*postgres) portInUseMessage() string { return "Address already in use" }
+func (*postgres) quitSignal() string       { return "QUIT" }
 
 func (p *postgres) client(ctx context.Context, s *Server, database, statement string) *exec.Cmd {
 	if database == "" {

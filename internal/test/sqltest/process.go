@@ -23,7 +23,7 @@ func (s *Server) start(ctx context.Context) error {
 		return fmt.Errorf("sqltest: %w", err)
 	}
 
-	defer func() { _ = out.Close() }() // the process has its own
+	defer func() { _ = out.Close() }() // the child has its own descriptor
 
 	if s.logged, err = out.Seek(0, io.SeekEnd); err != nil {
 		return fmt.Errorf("sqltest: %w", err)
@@ -39,17 +39,17 @@ func (s *Server) start(ctx context.Context) error {
 	s.process, s.exited = cmd.Process, make(chan struct{})
 	s.folder.watch(s.process.Pid)
 	go func(exited chan struct{}) {
-		_ = cmd.Wait() // it ends by a signal, or its log says why
+		_ = cmd.Wait() // either it was signaled, or its log has the cause
 		close(exited)
 	}(s.exited)
 	return s.waitReady(ctx)
 }
 
-// waitReady waits until the server accepts clients. The line in the log proves that this process
-// answers, and not another one that took the port.
+// waitReady waits until the server accepts connections. It also checks the log, in case another process is listening on
+// the port.
 func (s *Server) waitReady(ctx context.Context) error {
 	for {
-		if strings.Contains(s.tail(), s.engine.ready()) && s.accepts() {
+		if strings.Contains(s.tail(), s.engine.readyMessage()) && s.accepts() {
 			return nil
 		}
 
@@ -72,11 +72,11 @@ func (s *Server) accepts() bool {
 		return false
 	}
 
-	_ = conn.Close() // it was only a test
+	_ = conn.Close() // nothing was sent
 	return true
 }
 
-// tail returns the end of what the running process has logged.
+// tail returns the last lines that the current process has logged.
 func (s *Server) tail() string {
 	b, err := os.ReadFile(s.logFile())
 	if err != nil {
@@ -91,8 +91,8 @@ func (s *Server) tail() string {
 	return string(b)
 }
 
-// Kill ends all processes of the server like a crash, and returns when they have ended. It does nothing
-// if the server is not running. A shared server panics.
+// Kill simulates a crash: it kills all of the server's processes and waits for them to exit. It does nothing if the
+// server isn't running, and panics if the server is shared.
 func (s *Server) Kill() {
 	if s.shared {
 		panic(ErrShared)
@@ -102,19 +102,19 @@ func (s *Server) Kill() {
 		return
 	}
 
-	// A stopped process has no more children than those that are found now.
-	_ = s.process.Signal(syscall.SIGSTOP) // it may have ended by itself
+	// Stop the parent first, so that it can't fork after its children are listed.
+	_ = s.process.Signal(syscall.SIGSTOP) // it may have exited already
 	pids, _ := children(s.process.Pid)
 	_ = s.process.Kill()
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 
-	s.gone(pids)
+	s.waitExit(pids)
 }
 
-// Quit ends the server at once, but lets it clean up. It is for servers whose data are not needed any
-// more. It does nothing if the server is not running.
+// Quit shuts the server down immediately, but lets it clean up. Use it when the data is no longer needed. It does
+// nothing if the server isn't running.
 func (s *Server) Quit() {
 	if s.shared {
 		panic(ErrShared)
@@ -125,27 +125,27 @@ func (s *Server) Quit() {
 	}
 
 	pids, _ := children(s.process.Pid)
-	if s.engine.quit() != "QUIT" {
+	if s.engine.quitSignal() != "QUIT" {
 		s.Kill()
 		return
 	}
 
-	_ = s.process.Signal(syscall.SIGQUIT) // it may have ended by itself
-	_ = s.Continue()                      // a stopped one gets no signals
+	_ = s.process.Signal(syscall.SIGQUIT) // it may have exited already
+	_ = s.Continue()                      // a stopped process doesn't handle signals
 	select {
 	case <-s.exited:
-		s.gone(pids)
-	case <-time.After(patience):
+		s.waitExit(pids)
+	case <-time.After(serverTimeout):
 		s.Kill()
 	}
 }
 
-// gone waits until the process and its children have ended. Until then, the next process can't use the data.
-func (s *Server) gone(pids []int) {
+// waitExit waits for the server and its children to exit, so that a new process can use the data directory.
+func (s *Server) waitExit(pids []int) {
 	<-s.exited
 	s.process = nil
 	s.folder.watch(0)
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(serverTimeout); time.Now().Before(deadline); {
 		if !slices.ContainsFunc(pids, alive) {
 			return
 		}
@@ -154,28 +154,27 @@ func (s *Server) gone(pids []int) {
 	}
 }
 
-// Restart starts the server again on its port with its data. If it still runs, it is killed first.
-// Committed rows stay.
+// Restart kills the server if it is running, then starts it with the same port and data. Committed rows survive.
 func (s *Server) Restart() error {
 	if s.shared {
 		return ErrShared
 	}
 
 	s.Kill()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), serverTimeout)
 	defer cancel()
 
 	return s.start(ctx)
 }
 
-// Pause stops all processes of the server, and returns when they stand still. Connections stay open,
-// and the kernel accepts new ones, but the server answers nothing until Continue.
+// Pause suspends all of the server's processes and waits until they have stopped. Connections stay open and the kernel
+// accepts new ones, but the server is unresponsive until Continue.
 func (s *Server) Pause() error {
 	if err := s.running(); err != nil {
 		return err
 	}
 
-	// The parent first, so that it starts no more children.
+	// Stop the parent first, so that it can't fork more children.
 	if err := stop(s.process.Pid); err != nil {
 		return err
 	}
@@ -194,7 +193,7 @@ func (s *Server) Pause() error {
 	return nil
 }
 
-// Continue lets a paused server go on, with all requests that clients have sent meanwhile.
+// Continue resumes a paused server, which then handles the requests sent during the pause.
 func (s *Server) Continue() error {
 	if err := s.running(); err != nil {
 		return err
@@ -225,13 +224,13 @@ func (s *Server) running() error {
 	return nil
 }
 
-// stop stops a process and waits until the kernel has done so, which is a moment after the signal.
+// stop sends SIGSTOP and waits for it to take effect, since signals are asynchronous.
 func stop(pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("sqltest: stop: %w", err)
 	}
 
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(serverTimeout); time.Now().Before(deadline); {
 		if s := state(pid); s == "T" || !strings.Contains("RSD", s) {
 			return nil
 		}
@@ -242,10 +241,10 @@ func stop(pid int) error {
 	return fmt.Errorf("sqltest: process %d does not stop", pid)
 }
 
-// alive reports whether a process exists and does not just wait to be reaped.
+// alive reports whether a process exists and isn't a zombie.
 func alive(pid int) bool { return syscall.Kill(pid, 0) == nil && state(pid) != "Z" }
 
-// state returns the letter with which ps shows the state of a process, or "" if there is none.
+// state returns a process's state code from ps, or "" if the process doesn't exist.
 func state(pid int) string {
 	fields := ps("-o", "stat=", "-p", strconv.Itoa(pid))
 	if len(fields) == 0 {
@@ -255,7 +254,7 @@ func state(pid int) string {
 	return fields[0][:1]
 }
 
-// children returns the processes whose parent this is.
+// children returns the PIDs of a process's direct children.
 func children(parent int) ([]int, error) {
 	fields := ps("-A", "-o", "pid=,ppid=")
 	if len(fields) == 0 {

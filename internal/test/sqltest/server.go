@@ -17,16 +17,16 @@ import (
 	"time"
 )
 
-// patience limits each wait for a server. Even a loaded machine needs far less.
-const patience = 3 * time.Minute
+// serverTimeout limits each wait for a server. It is generous even for a heavily loaded host.
+const serverTimeout = 3 * time.Minute
 
-// ErrNotInstalled is returned when a program of the server is not on this machine.
+// ErrNotInstalled is returned when one of the server's executables can't be found.
 var ErrNotInstalled = errors.New("sqltest: not installed")
 
-// ErrShared is returned by calls that would take a server away from other tests.
+// ErrShared is returned by calls that would disrupt a shared server.
 var ErrShared = errors.New("sqltest: this server is shared with other tests: use Start")
 
-// A Kind is a kind of database server. The zero value is none.
+// A Kind identifies a database product. The zero value is invalid.
 type Kind int
 
 // The kinds of servers.
@@ -50,24 +50,24 @@ func (k Kind) String() string {
 	return "Kind(" + strconv.Itoa(int(k)) + ")"
 }
 
-// An engine knows the programs and texts of one kind of server.
+// An engine provides the commands and log messages specific to a Kind.
 type engine interface {
-	// prepare makes the data in the server's folder. s.data does not exist before.
+	// prepare creates and initializes the data directory.
 	prepare(ctx context.Context, s *Server) error
-	// command runs the server in the foreground on s.port.
+	// command returns the command that runs the server in the foreground on s.port.
 	command(s *Server) *exec.Cmd
-	// ready is the text in the log when clients can connect, and taken the text when the port was not free.
-	ready() string
-	taken() string
-	// quit is the signal that ends the server at once, but lets it clean up.
-	quit() string
-	// client runs one statement in a database; "" is the default one.
+	// readyMessage is logged once clients can connect, and portInUseMessage if the port can't be bound.
+	readyMessage() string
+	portInUseMessage() string
+	// quitSignal names the signal for an immediate shutdown with cleanup.
+	quitSignal() string
+	// client returns the command that runs one statement. An empty database name selects the default.
 	client(ctx context.Context, s *Server, database, statement string) *exec.Cmd
 	url(s *Server, database string) string
 }
 
-// A Server is one running server. Only one goroutine at a time may call its methods, except URL, Addr,
-// Port, NewDatabase and CreateDatabase. Any number of clients may use the server itself.
+// A Server is a running database server, which any number of clients may use. Its methods aren't safe for concurrent
+// use, except for URL, Addr, Port, NewDatabase and CreateDatabase.
 type Server struct {
 	kind    Kind
 	engine  engine
@@ -79,21 +79,21 @@ type Server struct {
 	shared  bool
 	tls     bool
 	socket  bool
-	files   map[string]string // files in the server's data before its first start
+	files   map[string]string // written to the data directory before the first start
 
 	databases atomic.Int64
 	closing   sync.Once
 
 	process *os.Process   // nil when the server is not running
-	exited  chan struct{} // closed when process has ended
+	exited  chan struct{} // closed when process exits
 	logged  int64         // size of the log when the process was started
 }
 
-// An Option changes how Start and Run make a server.
+// An Option configures a server for Start or Run.
 type Option func(*Server)
 
-// Durable makes the server's commits survive a power loss, as servers do by default. Without it they
-// only survive the end of the server's processes, but tests are several times faster on a slow disk.
+// Durable makes commits survive a power loss, as they do with a server's default settings. Without it, they only
+// survive a process crash, but tests run several times faster on a slow disk.
 func Durable() Option { return func(s *Server) { s.durable = true } }
 
 // Args adds arguments to the command line of the server. They come last, so that they override the others:
@@ -104,19 +104,19 @@ func Args(args ...string) Option {
 	return func(s *Server) { s.args = append(s.args, args...) }
 }
 
-// Socket makes PostgreSQL listen at a socket too, as MariaDB always does.
+// Socket makes PostgreSQL also listen on a Unix socket, as MariaDB always does.
 func Socket() Option { return func(s *Server) { s.socket = true } }
 
-// SocketFolder returns the folder of the server's socket. That of MariaDB has the name socket.
+// SocketFolder returns the directory of the server's Unix socket. MariaDB's socket file is named "socket".
 func (s *Server) SocketFolder() string { return s.folder.path }
 
-// Port makes the server use this port, for a test that has the machine to itself.
+// Port sets a fixed port, for tests that have exclusive use of the host.
 func Port(port int) Option { return func(s *Server) { s.port = port } }
 
-// Run makes a server without data and starts it. It returns when the server answers. ctx limits only
-// the start; Close ends the server. If the server is not installed, the error matches ErrNotInstalled.
+// Run starts an empty server and waits until it is ready. ctx applies only to startup; call Close to stop the server.
+// If the server isn't installed, the error matches ErrNotInstalled.
 func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
 
 	s := &Server{kind: kind}
@@ -129,7 +129,7 @@ func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
 		return nil, err
 	}
 
-	if s.folder, err = newFolder(s.tempDir(), s.engine.quit()); err != nil {
+	if s.folder, err = newFolder(s.tempDir(), s.engine.quitSignal()); err != nil {
 		return nil, err
 	}
 
@@ -137,7 +137,7 @@ func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
 		return nil, errors.Join(fmt.Errorf("sqltest: prepare %s: %w", kind, err), s.Close())
 	}
 
-	// Another program can take a port between its choice and its use.
+	// Retry if another program binds the port before the server does.
 	chosen := s.port != 0
 	for range 10 {
 		if !chosen {
@@ -146,7 +146,7 @@ func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
 			}
 		}
 
-		if err = s.start(ctx); err == nil || !strings.Contains(s.tail(), s.engine.taken()) {
+		if err = s.start(ctx); err == nil || !strings.Contains(s.tail(), s.engine.portInUseMessage()) {
 			break
 		}
 	}
@@ -170,7 +170,7 @@ func (s *Server) prepare(ctx context.Context) error {
 	}
 
 	for name, text := range s.files {
-		if err := os.WriteFile(filepath.Join(s.data(), name), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(s.dataDir(), name), []byte(text), 0o600); err != nil {
 			return err
 		}
 	}
@@ -178,7 +178,7 @@ func (s *Server) prepare(ctx context.Context) error {
 	return nil
 }
 
-// Installed reports whether tests can use this kind: its programs are on this machine, and -short does not leave it out.
+// Installed reports whether this kind of server is installed and not excluded by -short.
 func Installed(kind Kind) bool {
 	_, err := find(kind)
 	return err == nil && !excludedByShort(kind)
@@ -210,14 +210,14 @@ func find(kind Kind) (engine, error) {
 	return nil, fmt.Errorf("sqltest: unknown %s", kind)
 }
 
-// Start runs a server for one test alone, and stops it when the test ends. When the
-// test has failed, the end of the server's log is printed.
+// Start starts a dedicated server and stops it when the test ends. If the test failed, it prints the end of the
+// server's log.
 func Start(tb testing.TB, kind Kind, opts ...Option) *Server {
 	tb.Helper()
 	skipIfShort(tb, kind)
 	s, err := Run(tb.Context(), kind, opts...)
 	if err != nil {
-		giveUp(tb, kind, err)
+		skipOrFail(tb, kind, err)
 	}
 
 	closeAfter(tb, s)
@@ -237,8 +237,8 @@ func closeAfter(tb testing.TB, s *Server) {
 	})
 }
 
-// giveUp ends a test that has no server.
-func giveUp(tb testing.TB, kind Kind, err error) {
+// skipOrFail skips the test if an optional server isn't installed, and otherwise fails it.
+func skipOrFail(tb testing.TB, kind Kind, err error) {
 	tb.Helper()
 	if errors.Is(err, ErrNotInstalled) && (kind == MySQL || os.Getenv("CI") != "true") {
 		tb.Skip(err)
@@ -247,11 +247,11 @@ func giveUp(tb testing.TB, kind Kind, err error) {
 	tb.Fatal(err)
 }
 
-// reservations keep other tests, also in other processes, from choosing the port of a server that is down. Each is the
-// UDP port with the same number.
+// reservations prevent other tests, in any process, from choosing the port of a server that is down. A TCP port is
+// reserved by binding the UDP port with the same number.
 type reservations []net.PacketConn
 
-// reserve finds a free port below those of redistest, and below those that the kernel gives to clients.
+// reserve reserves a free port below both redistest's range and the ephemeral range.
 func (r *reservations) reserve() (int, error) {
 	for range 1000 {
 		port := 7000 + rand.IntN(5000)
@@ -278,13 +278,13 @@ func (r *reservations) release() {
 // Kind returns the kind of the server.
 func (s *Server) Kind() Kind { return s.kind }
 
-// Addr returns host and port, which stay the same over Restart.
+// Addr returns the server's host:port, which Restart preserves.
 func (s *Server) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
 // Port returns the port.
 func (s *Server) Port() int { return s.port }
 
-// URL names a database of this server, with the name and password of a user with all rights:
+// URL returns the URL of a database on this server, with superuser credentials:
 //
 //	postgres://lockkeeper@127.0.0.1:PORT/DATABASE?sslmode=disable
 //	mariadb://lockkeeper:lockkeeper@127.0.0.1:PORT/DATABASE
@@ -292,8 +292,8 @@ func (s *Server) Port() int { return s.port }
 // The database need not exist.
 func (s *Server) URL(database string) string { return s.engine.url(s, database) }
 
-// NewDatabase makes an empty database for one test, and returns its URL. On a shared server it is
-// deleted after the test, even if clients are still connected.
+// NewDatabase creates an empty database for one test and returns its URL. On a shared PostgreSQL server, the database
+// is dropped after the test, even if clients are still connected.
 func (s *Server) NewDatabase(tb testing.TB) (url string) {
 	tb.Helper()
 	name := fmt.Sprint("t", s.databases.Add(1))
@@ -302,9 +302,9 @@ func (s *Server) NewDatabase(tb testing.TB) (url string) {
 		tb.Fatalf("%v\n%s", err, s.tail())
 	}
 
-	if s.shared && s.kind == Postgres { // an empty one takes 8 MB there, and almost nothing elsewhere
+	if s.shared && s.kind == Postgres { // an empty database takes 8 MB in PostgreSQL, and almost nothing elsewhere
 		tb.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), serverTimeout)
 			defer cancel()
 
 			if err := s.dropPostgresDatabase(ctx, name); err != nil {
@@ -327,7 +327,7 @@ func (s *Server) dropPostgresDatabase(ctx context.Context, name string) error {
 	return s.Exec(ctx, "", "DROP DATABASE "+name)
 }
 
-// CreateDatabase makes an empty database, and returns its URL. The name goes into the statement unquoted.
+// CreateDatabase creates an empty database and returns its URL. It doesn't quote the name.
 func (s *Server) CreateDatabase(ctx context.Context, name string) (url string, err error) {
 	if err := s.Exec(ctx, "", "CREATE DATABASE "+name); err != nil {
 		return "", err
@@ -336,8 +336,8 @@ func (s *Server) CreateDatabase(ctx context.Context, name string) (url string, e
 	return s.URL(name), nil
 }
 
-// Exec runs one statement with the database's own command line client, for changes from outside or without a
-// driver. An empty database name means the one for administration. The result of the statement is lost.
+// Exec runs one statement with the database's command-line client and discards the result. Use it for out-of-band
+// changes, or where no driver is available. An empty database name selects the administrative database.
 func (s *Server) Exec(ctx context.Context, database, statement string) error {
 	cmd := s.engine.client(ctx, s, database, statement)
 	cmd.Dir = s.folder.path
@@ -350,9 +350,9 @@ func (s *Server) Exec(ctx context.Context, database, statement string) error {
 }
 
 func (s *Server) logFile() string { return filepath.Join(s.folder.path, "log") }
-func (s *Server) data() string    { return filepath.Join(s.folder.path, "data") }
+func (s *Server) dataDir() string { return filepath.Join(s.folder.path, "data") }
 
-// Close ends the server at once, and removes its folder. A second call does nothing.
+// Close stops the server immediately and removes its directory. Further calls do nothing.
 func (s *Server) Close() error {
 	if s.shared {
 		return ErrShared

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// shared are the servers that the tests of this process share. The variable is global because the
-// servers must outlive the tests: starting one for each test would take most of the time.
+// shared lazily starts one server of each kind. The servers outlive individual tests, because starting one per test
+// would dominate the run time.
 var shared = map[Kind]func() (*Server, error){
 	Postgres: sync.OnceValues(func() (*Server, error) { return runShared(Postgres) }),
 	MariaDB:  sync.OnceValues(func() (*Server, error) { return runShared(MariaDB) }),
@@ -23,8 +23,8 @@ func runShared(kind Kind) (*Server, error) {
 	return s, err
 }
 
-// Shared returns the server of this kind that all tests of this process use. The first of them starts
-// it. It can't be killed or stopped, and ends with the process.
+// Shared returns the process-wide server of this kind, starting it on first use. It can't be killed or paused, and runs
+// until the process exits.
 func Shared(tb testing.TB, kind Kind) *Server {
 	tb.Helper()
 	skipIfShort(tb, kind)
@@ -35,7 +35,7 @@ func Shared(tb testing.TB, kind Kind) *Server {
 
 	s, err := start()
 	if err != nil {
-		giveUp(tb, kind, err)
+		skipOrFail(tb, kind, err)
 	}
 
 	return s

@@ -57,9 +57,9 @@ func mustExec(t *testing.T, s *Server, database, statement string) {
 // until waits for a condition that another process makes true.
 func until(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !cond(); {
+	for deadline := time.Now().Add(serverTimeout); !cond(); {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: not after %s", what, patience)
+			t.Fatalf("%s: not after %s", what, serverTimeout)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -181,7 +181,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		for name, before := range map[string]func(*Server){"running": func(*Server) {}, "killed": (*Server).Kill} {
 			s, err := Run(t.Context(), kind, Durable())
 			if err != nil {
-				giveUp(t, kind, err)
+				skipOrFail(t, kind, err)
 			}
 			segment, pid := segment(s), s.process.Pid
 			before(s)
@@ -198,7 +198,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 
 // segment returns the shared memory segment of a PostgreSQL server.
 func segment(s *Server) string {
-	b, _ := os.ReadFile(filepath.Join(s.data(), "postmaster.pid"))
+	b, _ := os.ReadFile(filepath.Join(s.dataDir(), "postmaster.pid"))
 	lines := strings.Split(string(b), "\n")
 	if len(lines) < 7 {
 		return ""
@@ -216,7 +216,7 @@ func TestDiesWithItsProcess(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, kind Kind) {
 		if _, err := find(kind); err != nil {
-			giveUp(t, kind, err)
+			skipOrFail(t, kind, err)
 		}
 		for _, pause := range []string{"", "1"} {
 			cmd := exec.Command(os.Args[0])
@@ -260,7 +260,7 @@ func TestPortTaken(t *testing.T) {
 		l, err := net.Listen("tcp", s.Addr())
 		require.NoError(t, err)
 		defer func() { _ = l.Close() }()
-		if err := s.Restart(); err == nil || !strings.Contains(s.tail(), s.engine.taken()) {
+		if err := s.Restart(); err == nil || !strings.Contains(s.tail(), s.engine.portInUseMessage()) {
 			t.Errorf("restart on a port that is taken: %v; the log:\n%s", err, s.tail())
 		}
 	})
@@ -282,7 +282,7 @@ func TestGalera(t *testing.T) {
 // TestTemplate: a command runs once, and again only if it has changed or the cache is unusable.
 func TestTemplate(t *testing.T) {
 	if _, err := exec.LookPath("sh"); err != nil {
-		giveUp(t, 0, errors.Join(ErrNotInstalled, err))
+		skipOrFail(t, 0, errors.Join(ErrNotInstalled, err))
 	}
 	cache := t.TempDir()
 	for i, tt := range []struct{ cache, arg, madeBy string }{{cache, "a", "0"}, {cache, "a", "0"}, {cache, "b", "2"}, {"", "a", "3"}} {
@@ -290,8 +290,8 @@ func TestTemplate(t *testing.T) {
 		t.Setenv("XDG_CACHE_HOME", tt.cache)
 		t.Setenv("RUN", strconv.Itoa(i))
 		s := &Server{folder: &folder{path: t.TempDir()}}
-		err := s.initData(exec.Command("sh", "-c", `mkdir -p "$0/$RUN"`, s.data(), tt.arg))
-		made, _ := os.ReadDir(s.data())
+		err := s.initData(exec.Command("sh", "-c", `mkdir -p "$0/$RUN"`, s.dataDir(), tt.arg))
+		made, _ := os.ReadDir(s.dataDir())
 		require.NoError(t, err, i)
 		require.Len(t, made, 1, i)
 		assert.Equal(t, made[0].Name(), tt.madeBy, i)
@@ -316,7 +316,7 @@ func TestBadArguments(t *testing.T) {
 		s, err := Run(t.Context(), kind, Args(arg...))
 		switch {
 		case errors.Is(err, ErrNotInstalled):
-			giveUp(t, kind, err)
+			skipOrFail(t, kind, err)
 		case err == nil:
 			t.Error(errors.Join(errors.New("the server has started"), s.Close()))
 		case !strings.Contains(strings.ReplaceAll(err.Error(), "-", "_"), "no_such"):

@@ -10,22 +10,22 @@ import (
 	"syscall"
 )
 
-// cacheFolder keeps MySQL and the templates, below the user's folder for caches.
+// cacheFolder is the subdirectory of the user's cache directory that holds MySQL and the templates.
 const cacheFolder = "lockkeeper-tests"
 
-// initData makes the data folder of a new server. The command that does so takes seconds, so its result is kept as a
-// template, and later servers get a copy. Without a usable cache, each server runs the command.
+// initData creates a new server's data directory. Initialization takes seconds, so the result is cached as a template
+// that later servers copy. Without a usable cache, every server runs the command.
 func (s *Server) initData(initialize *exec.Cmd) error {
 	template, err := s.templatePath(initialize)
 	if err == nil {
 		defer lockTemplate(template)()
 
-		if os.CopyFS(s.data(), os.DirFS(template)) == nil {
+		if os.CopyFS(s.dataDir(), os.DirFS(template)) == nil {
 			return nil
 		}
 	}
 
-	if err := os.RemoveAll(s.data()); err != nil {
+	if err := os.RemoveAll(s.dataDir()); err != nil {
 		return err
 	}
 
@@ -35,14 +35,13 @@ func (s *Server) initData(initialize *exec.Cmd) error {
 	}
 
 	if err == nil {
-		saveTemplate(template, s.data())
+		saveTemplate(template, s.dataDir())
 	}
 
 	return nil
 }
 
-// templatePath returns where the result of a command is kept. Each user, version of the program and list of
-// arguments has a template of its own.
+// templatePath returns the cache path for a command's result, keyed by user, executable version and arguments.
 func (s *Server) templatePath(initialize *exec.Cmd) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -60,7 +59,8 @@ func (s *Server) templatePath(initialize *exec.Cmd) (string, error) {
 	return filepath.Join(folder, fmt.Sprintf("empty-%s-%x", s.kind, sum[:8])), os.MkdirAll(folder, 0o755)
 }
 
-// lockTemplate waits while another server makes the same template. The lock only saves work, so it may fail.
+// lockTemplate blocks while another server creates the same template. The lock only avoids duplicate work, so errors
+// are ignored.
 func lockTemplate(template string) (unlock func() error) {
 	file, err := os.Create(template + ".lock")
 	if err == nil {
@@ -70,8 +70,8 @@ func lockTemplate(template string) (unlock func() error) {
 	return file.Close
 }
 
-// saveTemplate copies a data folder if it can. The copy gets its name when it is complete, so that no other process
-// sees a part of it.
+// saveTemplate caches a data directory, ignoring errors. It renames the copy into place, so that other processes never
+// see a partial template.
 func saveTemplate(template, data string) {
 	partial, err := os.MkdirTemp(filepath.Dir(template), "partial-")
 	if err != nil {
@@ -80,6 +80,6 @@ func saveTemplate(template, data string) {
 	defer os.RemoveAll(partial)
 
 	if os.CopyFS(partial, os.DirFS(data)) == nil {
-		_ = os.Rename(partial, template) // fails if another process has been faster
+		_ = os.Rename(partial, template) // fails if another process saved it first
 	}
 }

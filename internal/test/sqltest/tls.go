@@ -20,13 +20,12 @@ import (
 // use CertFile trust it.
 func TLS() Option { return func(s *Server) { s.tls = true } }
 
-// CertFile returns the file with the certificate of a server with the option TLS. The certificate is
-// its own authority.
+// CertFile returns the path of the self-signed certificate of a server started with [TLS].
 func (s *Server) CertFile() string { return filepath.Join(s.folder.path, "server.crt") }
 
 func (s *Server) keyFile() string { return filepath.Join(s.folder.path, "server.key") }
 
-// writeCertificate makes the certificate and its key.
+// writeCertificate generates the certificate and its private key.
 func (s *Server) writeCertificate() error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -21,20 +21,20 @@ func checkEviction(f *Facts) []Finding {
 	why := "if a lock is evicted, a second process can acquire it while the first is still working"
 	switch {
 	case e.Scope == flushstate.EvictsNothing:
-		return fine("no key is evicted (%s)", e.Policy)
+		return pass("no key is evicted (%s)", e.Policy)
 	case e.Policy == "":
-		return bad(Note, "the server does not report its eviction policy", why, turnEvictionOff)
+		return problem(Note, "the server does not report its eviction policy", why, turnEvictionOff)
 	case e.Scope == flushstate.EvictsUnknown && evicted > 0:
-		return bad(Serious, "the server has evicted "+plural(evicted, "key", "keys")+" under an unrecognized eviction policy ("+e.Policy+")",
-			f.harm(why, "an evicted change never reaches the database"), turnEvictionOff)
+		return problem(Serious, "the server has evicted "+plural(evicted, "key", "keys")+" under an unrecognized eviction policy ("+e.Policy+")",
+			f.consequences(why, "an evicted change never reaches the database"), turnEvictionOff)
 	case e.Scope == flushstate.EvictsUnknown:
-		return bad(Warning, "the server may evict any key: it uses an unrecognized eviction policy ("+e.Policy+")",
-			f.harm(why, "an evicted change never reaches the database"), turnEvictionOff)
+		return problem(Warning, "the server may evict any key: it uses an unrecognized eviction policy ("+e.Policy+")",
+			f.consequences(why, "an evicted change never reaches the database"), turnEvictionOff)
 	case !e.Limited:
-		return bad(Note, "locks could be evicted if maxmemory were set (maxmemory-policy "+e.Policy+")", why, "", command)
+		return problem(Note, "locks could be evicted if maxmemory were set (maxmemory-policy "+e.Policy+")", why, "", command)
 	case e.Scope == flushstate.EvictsAnyKey:
-		return bad(Serious, "Redis can evict any key when it runs out of memory (maxmemory-policy "+e.Policy+")",
-			f.harm(why, "an evicted change never reaches the database"), "disable eviction; a cache that relies on it needs its own server", command)
+		return problem(Serious, "Redis can evict any key when it runs out of memory (maxmemory-policy "+e.Policy+")",
+			f.consequences(why, "an evicted change never reaches the database"), "disable eviction; a cache that relies on it needs its own server", command)
 	}
 
 	level, what := Warning, "Redis evicts keys with a TTL when it runs out of memory (maxmemory-policy "+e.Policy+")"
@@ -42,25 +42,25 @@ func checkEviction(f *Facts) []Finding {
 		level, what = Serious, what+", and has evicted "+plural(evicted, "key", "keys")
 	}
 
-	return bad(level, what, "every lock has a TTL, and "+why, "disable eviction; a cache that relies on it needs its own server", command)
+	return problem(level, what, "every lock has a TTL, and "+why, "disable eviction; a cache that relies on it needs its own server", command)
 }
 
 func checkMemory(f *Facts) []Finding {
 	used, known := f.Info.number("used_memory")
 	limit, hasLimit := f.Info.number("maxmemory")
-	machine, _ := f.Info.number("total_system_memory")
+	hostMemory, _ := f.Info.number("total_system_memory")
 	scope := f.Info.Eviction().Scope
 	isCache := scope == flushstate.EvictsKeysWithTTL || scope == flushstate.EvictsAnyKey
 	switch {
 	case !known || !hasLimit:
 		return nil
-	case limit == 0 && machine > 0 && used > machine/10*8:
-		return bad(Warning, fmt.Sprintf("Redis is using %s of the %s of memory on its host, and maxmemory is not set", size(used), size(machine)),
-			"if the host runs out of memory, the operating system kills Redis and all locks are lost", "free memory, or set a limit", fmt.Sprint("CONFIG SET maxmemory ", machine/10*9))
+	case limit == 0 && hostMemory > 0 && used > hostMemory/10*8:
+		return problem(Warning, fmt.Sprintf("Redis is using %s of the %s of memory on its host, and maxmemory is not set", formatBytes(used), formatBytes(hostMemory)),
+			"if the host runs out of memory, the operating system kills Redis and all locks are lost", "free memory, or set a limit", fmt.Sprint("CONFIG SET maxmemory ", hostMemory/10*9))
 	case limit == 0:
-		return fine("%s in use, no limit set", size(used))
+		return pass("%s in use, no limit set", formatBytes(used))
 	case isCache || used < limit/10*9: // a cache is always full
-		return fine("%s of %s in use", size(used), size(limit))
+		return pass("%s of %s in use", formatBytes(used), formatBytes(limit))
 	}
 
 	level, why := Warning, "at the limit, Redis rejects new locks (OOM) but keeps those already held"
@@ -68,57 +68,57 @@ func checkMemory(f *Facts) []Finding {
 		level = Serious
 	}
 
-	return bad(level, fmt.Sprintf("Redis is using %s of its %s memory limit", size(used), size(limit)), f.harm(why, "keys can't be marked as dirty either"),
+	return problem(level, fmt.Sprintf("Redis is using %s of its %s memory limit", formatBytes(used), formatBytes(limit)), f.consequences(why, "keys can't be marked as dirty either"),
 		"free memory, or raise the limit", fmt.Sprint("CONFIG SET maxmemory ", limit*2))
 }
 
-// checkWrites reports a failed write to the disk, after which Redis may refuse all writes.
+// checkWrites reports a failed disk write, after which Redis may reject all writes.
 func checkWrites(f *Facts) []Finding {
 	const why = "locks can't be acquired or renewed until this is fixed"
 	switch {
 	case f.Info["rdb_last_bgsave_status"] == "":
 		return nil
 	case f.Info["aof_last_write_status"] == "err":
-		return bad(Serious, "Redis can't write its append-only file and is rejecting all writes (MISCONF)", why, "check the Redis log; the most likely cause is a full disk")
+		return problem(Serious, "Redis can't write its append-only file and is rejecting all writes (MISCONF)", why, "check the Redis log; the most likely cause is a full disk")
 	case f.Info["rdb_last_bgsave_status"] != "err":
-		return fine("Redis reports no disk write errors")
-	case f.Config["stop-writes-on-bgsave-error"] == "no" || f.savesNothing() || f.Trials.Lock.hasWorked():
-		return bad(Warning, "the last snapshot failed", "a restart would lose all writes since the last successful snapshot", "check the Redis log; the most likely cause is a full disk")
+		return pass("Redis reports no disk write errors")
+	case f.Config["stop-writes-on-bgsave-error"] == "no" || f.snapshotsDisabled() || f.Trials.Lock.succeeded():
+		return problem(Warning, "the last snapshot failed", "a restart would lose all writes since the last successful snapshot", "check the Redis log; the most likely cause is a full disk")
 	}
 
-	return bad(Serious, "the last snapshot failed, and Redis is rejecting all writes (MISCONF)", why, "check the Redis log; the most likely cause is a full disk", "BGSAVE")
+	return problem(Serious, "the last snapshot failed, and Redis is rejecting all writes (MISCONF)", why, "check the Redis log; the most likely cause is a full disk", "BGSAVE")
 }
 
-// savesNothing reports whether the server is known to write no snapshots.
-func (f *Facts) savesNothing() bool {
+// snapshotsDisabled reports whether RDB snapshots are known to be disabled.
+func (f *Facts) snapshotsDisabled() bool {
 	save, isKnown := f.Config["save"]
 	return isKnown && save == ""
 }
 
 // checkPersistence reports the writes that a restart or a crash loses.
 func checkPersistence(f *Facts) []Finding {
-	lost := f.harm("if a lock is lost, a second process can acquire it while the first keeps working for up to a third of the TTL",
+	lost := f.consequences("if a lock is lost, a second process can acquire it while the first keeps working for up to a third of the TTL",
 		"a lost change never reaches the database")
 	switch {
 	case f.Info["aof_enabled"] == "", f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "":
 		return nil
 	case f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "always":
-		return fine("Redis syncs each write to disk before it responds")
+		return pass("Redis syncs each write to disk before it responds")
 	case f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "no":
-		return bad(Warning, "a host crash can lose up to 30 seconds of writes (appendfsync no)", lost, "", "CONFIG SET appendfsync everysec")
+		return problem(Warning, "a host crash can lose up to 30 seconds of writes (appendfsync no)", lost, "", "CONFIG SET appendfsync everysec")
 	case f.Info["aof_enabled"] == "1":
-		return bad(Note, "a host crash can lose the last second or two of writes (appendfsync everysec)", lost,
+		return problem(Note, "a host crash can lose the last second or two of writes (appendfsync everysec)", lost,
 			"this is acceptable for most workloads; appendfsync always prevents it, but makes every write wait for the disk", "CONFIG SET appendfsync always")
-	case f.savesNothing():
+	case f.snapshotsDisabled():
 		level := Warning
 		if f.Flush {
 			level = Serious
 		}
 
-		return bad(level, "persistence is disabled, so a Redis restart loses everything", lost, "", "CONFIG SET appendonly yes")
+		return problem(level, "persistence is disabled, so a Redis restart loses everything", lost, "", "CONFIG SET appendonly yes")
 	}
 
-	return bad(Warning, "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old", lost, "", "CONFIG SET appendonly yes")
+	return problem(Warning, "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old", lost, "", "CONFIG SET appendonly yes")
 }
 
 func checkReplicas(f *Facts) []Finding {
@@ -126,8 +126,8 @@ func checkReplicas(f *Facts) []Finding {
 		return nil
 	}
 
-	if !f.Info.tellsReplicas() {
-		return bad(Note, "the server does not list its replicas",
+	if !f.Info.listsReplicas() {
+		return problem(Note, "the server does not list its replicas",
 			"a failover to a lagging replica can lose locks while their holders are still working", "monitor replication with your provider's tools")
 	}
 
@@ -145,30 +145,30 @@ func checkReplicas(f *Facts) []Finding {
 			what = fmt.Sprintf("replica %s has not responded for %d s", r.Address, r.Lag)
 		}
 
-		findings = append(findings, bad(Warning, what, "a failover to this replica can lose locks while their holders are still working", "check the replica's log")...)
+		findings = append(findings, problem(Warning, what, "a failover to this replica can lose locks while their holders are still working", "check the replica's log")...)
 	}
 
 	if good, known := f.Info.number("min_slaves_good_slaves"); known {
-		online = good // by the same rule by which it refuses
+		online = good // the count that Redis itself uses to reject writes
 	}
 
-	least, known := f.setting("min-replicas-to-write")
-	if major := f.Info.major(); major > 0 && major < 7 { // before Redis 7, scripts may write in any case
+	minReplicas, known := f.setting("min-replicas-to-write")
+	if major := f.Info.major(); major > 0 && major < 7 { // before Redis 7, scripts can write regardless of this setting
 		known = false
 	}
 
 	switch {
-	case known && online < least:
-		findings = append(findings, bad(Serious, fmt.Sprintf("Redis is rejecting all writes: it requires %s but has %d (NOREPLICAS)", plural(least, "replica", "replicas"), online),
+	case known && online < minReplicas:
+		findings = append(findings, problem(Serious, fmt.Sprintf("Redis is rejecting all writes: it requires %s but has %d (NOREPLICAS)", plural(minReplicas, "replica", "replicas"), online),
 			"locks can't be acquired or renewed", "bring the replicas back online; if you removed them on purpose, lower the setting", fmt.Sprint("CONFIG SET min-replicas-to-write ", online))...)
-	case known && least == 0 && len(f.Replicas) > 0:
+	case known && minReplicas == 0 && len(f.Replicas) > 0:
 		fix := "apply these settings on every server, because any of them can become the primary"
 		if len(f.Replicas) == 1 {
 			fix = "add a second replica first. With only one, this setting blocks all writes while the replica restarts " +
 				"and for about 11 s after each planned Sentinel failover, long enough to lose leases with a 10 s TTL. Then " + fix
 		}
 
-		findings = append(findings, bad(Warning, "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
+		findings = append(findings, problem(Warning, "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
 			"once a replica is promoted, both servers can grant the same lock for as long as the old primary has clients",
 			fix, "CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-max-lag 10")...)
 	}
@@ -177,13 +177,13 @@ func checkReplicas(f *Facts) []Finding {
 	case len(findings) > 0:
 		return findings
 	case len(f.Replicas) == 0:
-		return fine("no replicas")
+		return pass("no replicas")
 	case f.Replicas[0].Lag < 0:
-		return bad(Note, "the server does not report replication lag",
+		return problem(Note, "the server does not report replication lag",
 			"a failover to a lagging replica can lose locks while their holders are still working", "monitor replication with the server's own tools")
 	}
 
-	return fine("%s", plural(int64(len(f.Replicas)), "replica, up to date", "replicas, up to date"))
+	return pass("%s", plural(int64(len(f.Replicas)), "replica, up to date", "replicas, up to date"))
 }
 
 func checkKeys(f *Facts) []Finding {
@@ -194,12 +194,12 @@ func checkKeys(f *Facts) []Finding {
 
 	var findings []Finding
 	if k.WrongType.N > 0 {
-		findings = append(findings, bad(Warning, "another program uses Lockkeeper's keys: "+k.WrongType.String(),
+		findings = append(findings, problem(Warning, "another program uses Lockkeeper's keys: "+k.WrongType.String(),
 			"the affected locks can't be acquired, or their wait queues don't work", "use a --prefix that no other program uses", "TYPE "+fmt.Sprintf("%q", k.WrongType.Names[0]))...)
 	}
 
 	if k.NoTTL.N > 0 {
-		findings = append(findings, bad(Warning, plural(int64(k.NoTTL.N), "lock has", "locks have")+" no TTL: "+k.NoTTL.String(),
+		findings = append(findings, problem(Warning, plural(int64(k.NoTTL.N), "lock has", "locks have")+" no TTL: "+k.NoTTL.String(),
 			"a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks", "look up the holder, and delete the key only if no process is using the lock",
 			"GET "+fmt.Sprintf("%q", k.NoTTL.Names[0]), "DEL "+fmt.Sprintf("%q", k.NoTTL.Names[0]))...)
 	}
@@ -209,9 +209,9 @@ func checkKeys(f *Facts) []Finding {
 			continue // a worker may be about to start
 		}
 
-		findings = append(findings, bad(Warning, fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)", o.Job, plural(o.Changes, "pending change", "pending changes"), short(o.Since)),
+		findings = append(findings, problem(Warning, fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)", o.Job, plural(o.Changes, "pending change", "pending changes"), formatDuration(o.Since)),
 			"changes accumulate in Redis memory instead of reaching the database",
-			"start a worker with the job's config file; if the job is obsolete, delete the Redis keys that start with "+strings.TrimSuffix(f.Use.Keys[0], "*")+"flush:{"+o.Job+"}:",
+			"start a worker with the job's config file; if the job is obsolete, delete the Redis keys that start with "+strings.TrimSuffix(f.Required.Keys[0], "*")+"flush:{"+o.Job+"}:",
 			f.CommandBuilder.Line("flush", "run", "-f", "FILE"))...)
 	}
 
@@ -234,5 +234,5 @@ func checkKeys(f *Facts) []Finding {
 		text += ", and " + counters.String()
 	}
 
-	return fine("%s", text)
+	return pass("%s", text)
 }

@@ -13,13 +13,13 @@ func checkDatabase(f *Facts) []Finding {
 	switch {
 	case d == nil:
 		return nil
-	case d.Open != nil:
-		return bad(Serious, strings.TrimPrefix(oneLine(d.Open), "database "), "changes can't be written to the database", "")
+	case d.OpenErr != nil:
+		return problem(Serious, strings.TrimPrefix(oneLine(d.OpenErr), "database "), "changes can't be written to the database", "")
 	case d.Network != "":
-		return bad(Serious, d.Name+" is on a network file system ("+d.Network+")",
+		return problem(Serious, d.Name+" is on a network file system ("+d.Network+")",
 			"SQLite's file locking is unreliable there, so writes from two hosts corrupt the database", "move the file to a local disk; for several hosts, use PostgreSQL or MariaDB")
-	case d.Other != "":
-		return bad(Serious, "the job previously wrote to a different database: "+d.Other,
+	case d.Previous != "":
+		return problem(Serious, "the job previously wrote to a different database: "+d.Previous,
 			"workers refuse to write to this database because its URL may be wrong", "correct the database URL in the config file; if the job moved on purpose, run this once",
 			f.FlushOrigin.Command("run --adopt-database"))
 	case d.DataLost:
@@ -28,22 +28,22 @@ func checkDatabase(f *Facts) []Finding {
 			fix, command = "resume with the entries that are in Redis now", d.AcceptEmpty
 		}
 
-		return bad(Serious, "the job has written to this database before, but Redis has lost its data", "the job is halted and changes no rows until you choose a recovery option",
+		return problem(Serious, "the job has written to this database before, but Redis has lost its data", "the job is halted and changes no rows until you choose a recovery option",
 			"if --redis and --prefix are correct, "+fix, f.FlushOrigin.Command("status"), command)
 	case d.AcceptRestored != "":
-		return bad(Serious, "Redis or the database was restored to an older state", "the job is halted and consumes no entries until you choose a recovery option",
+		return problem(Serious, "Redis or the database was restored to an older state", "the job is halted and consumes no entries until you choose a recovery option",
 			"run flush status to see how much was lost; resume only if you accept that some entries are written twice or stay lost", f.FlushOrigin.Command("status"), d.AcceptRestored)
 	}
 
 	if d.Version == "" {
-		return fine("%s is reachable", d.Name)
+		return pass("%s is reachable", d.Name)
 	}
 
-	return fine("%s at %s", d.Version, d.Name)
+	return pass("%s at %s", d.Version, d.Name)
 }
 
-// createStatement matches the end of an error about a missing table. The statement would not survive the wrapping of
-// a finding's lines, and flush migrate runs or prints it.
+// createStatement matches the SQL at the end of an error about a missing table. Findings omit it, because line wrapping
+// would break the statement, and flush migrate can run or print it.
 var createStatement = regexp.MustCompile(`(?s); (?:if it is new, )?create it with\n.*?;(\n|$)`)
 
 func withoutStatements(err error) string {
@@ -53,55 +53,55 @@ func withoutStatements(err error) string {
 func checkTables(f *Facts) []Finding {
 	d := f.Database
 	switch {
-	case d == nil || d.Open != nil:
+	case d == nil || d.OpenErr != nil:
 		return nil
-	case d.Fence != nil && f.Takes:
-		return bad(Serious, withoutStatements(d.Fence), "workers can't write without access to lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
+	case d.FenceErr != nil && f.Takes:
+		return problem(Serious, withoutStatements(d.FenceErr), "workers can't write without access to lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
 			"create the tables and grant the required privileges", d.Migrate)
-	case d.Fence != nil:
-		return bad(Serious, oneLine(d.Fence), "workers can't write without the lockkeeper_fence table", "create the table", d.Migrate)
-	case d.Tables != nil:
-		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes stay pending in Redis", "check the names in the mapping, then run this command; it adds only the tables of mappings that ask for that, and alters none", d.Migrate)
+	case d.FenceErr != nil:
+		return problem(Serious, oneLine(d.FenceErr), "workers can't write without the lockkeeper_fence table", "create the table", d.Migrate)
+	case d.TablesErr != nil:
+		return problem(Serious, withoutStatements(d.TablesErr), "the mapping is paused, and its changes stay pending in Redis", "check the names in the mapping, then run this command; it adds only the tables of mappings that ask for that, and alters none", d.Migrate)
 	case d.UnlockableTables.N > 0: // not serious, because a mapping works until it needs a locking read
-		return bad(Warning, "MySQL is too old to allow locking reads without the UPDATE privilege on "+d.UnlockableTables.String(),
+		return problem(Warning, "MySQL is too old to allow locking reads without the UPDATE privilege on "+d.UnlockableTables.String(),
 			"a mapping with write: insert is paused as soon as it has to look up existing rows",
 			"grant UPDATE on these tables, or upgrade to MySQL 8.0.22 or newer")
 	}
 
-	return fine("all tables match their mappings")
+	return pass("all tables match their mappings")
 }
 
 func checkSessions(f *Facts) []Finding {
 	d := f.Database
 	switch {
-	case d == nil || d.Open != nil:
+	case d == nil || d.OpenErr != nil:
 		return nil
 	case d.Settings.Dropped != nil:
-		return bad(Warning, "these PGOPTIONS settings do not reach the database: "+strings.Join(d.Settings.Dropped, ", "),
+		return problem(Warning, "these PGOPTIONS settings do not reach the database: "+strings.Join(d.Settings.Dropped, ", "),
 			"the worker may see different tables or rows than you expect", "create a dedicated role for the flush job and apply the settings with ALTER ROLE, which also works through a connection pooler")
 	case d.Settings.IdleForever:
-		return bad(Warning, "idle transactions never time out (idle_in_transaction_session_timeout 0)",
+		return problem(Warning, "idle transactions never time out (idle_in_transaction_session_timeout 0)",
 			"a worker that hangs during a transaction keeps its row locks and blocks the next worker",
 			"set these timeouts on a role dedicated to the flush job; they affect every "+
 				"new session of the role, including your application's if it shares the role", store.LimitsForRole(d.User)...)
 	case d.Settings.HidesIdleLimit:
-		return bad(Note, "the database does not report its idle transaction timeout",
+		return problem(Note, "the database does not report its idle transaction timeout",
 			"without a timeout, a worker that hangs during a transaction keeps its row locks", "check the settings of your managed service")
 	}
 
-	return fine("idle transactions time out")
+	return pass("idle transactions time out")
 }
 
 func checkCommits(f *Facts) []Finding {
 	d := f.Database
 	switch {
-	case d == nil || d.Open != nil:
+	case d == nil || d.OpenErr != nil:
 		return nil
 	case len(d.Settings.Loose) == 0 && len(d.Settings.Hidden) > 0:
-		return bad(Note, "the database does not report whether commits are durable ("+strings.Join(d.Settings.Hidden, ", ")+")",
+		return problem(Note, "the database does not report whether commits are durable ("+strings.Join(d.Settings.Hidden, ", ")+")",
 			"commits lost in a crash are not retried, because their changes are no longer pending in Redis", "check the settings of your managed service")
 	case len(d.Settings.Loose) == 0:
-		return fine("the flush job's commits are durable")
+		return pass("the flush job's commits are durable")
 	}
 
 	var now, safe []string
@@ -110,6 +110,6 @@ func checkCommits(f *Facts) []Finding {
 		safe = append(safe, setting.Safe)
 	}
 
-	return bad(Warning, "the database can lose commits in a crash ("+strings.Join(now, ", ")+")",
+	return problem(Warning, "the database can lose commits in a crash ("+strings.Join(now, ", ")+")",
 		"those changes are no longer pending in Redis, so rows stay stale and consumed entries are lost", "set "+strings.Join(safe, " and ")+" in the server's configuration")
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// tryWait finds out whether the user may wait for replicas, if it has to. No script can try that.
-func (p *Patient) tryWait(ctx context.Context, f *Facts) error {
-	if !slices.Contains(p.Use.Commands, "wait") {
+// tryWait checks the permission for WAIT, if it is required. WAIT can't be tested from a script.
+func (p *Target) tryWait(ctx context.Context, f *Facts) error {
+	if !slices.Contains(p.Required.Commands, "wait") {
 		return nil
 	}
 
@@ -26,50 +26,50 @@ func (p *Patient) tryWait(ctx context.Context, f *Facts) error {
 	return err
 }
 
-// checkFailover names the rights and flags that keep a lock with one holder when its server is replaced.
+// checkFailover reports missing permissions and flags that preserve mutual exclusion during a failover.
 func checkFailover(f *Facts) []Finding {
-	findings := slices.Concat(f.missingFailoverRights(), f.missingFailoverFlags())
+	findings := slices.Concat(f.missingFailoverPermissions(), f.missingFailoverFlags())
 	if len(f.Unseen) > 0 {
-		findings = append(findings, bad(Note, "Redis hides some INFO fields from scripts", "a worker can't detect "+strings.Join(f.Unseen, "; nor "),
+		findings = append(findings, problem(Note, "Redis hides some INFO fields from scripts", "a worker can't detect "+strings.Join(f.Unseen, "; nor "),
 			"verify the tables after a Redis failover or restart", f.FlushOrigin.Command("verify"))...)
 	}
 
 	return findings
 }
 
-func (f *Facts) missingFailoverRights() (findings []Finding) {
+func (f *Facts) missingFailoverPermissions() (findings []Finding) {
 	const why = "a planned failover can leave a lock with two holders and run a guarded job twice for the same tick"
 	grant := rights.Grant(f.User, []string{"+wait", "+info"})
 	switch {
 	case f.Topology != cli.Sentinel:
-	case f.LacksWait || slices.Contains(f.Rights.Missing, "+info"):
-		findings = bad(Warning, "user "+f.User+" lacks permission to wait for replicas", why, "grant access on every server", grant)
-	case f.Trials.Lock.Doubt != nil:
-		findings = bad(Warning, "a lock "+oneLine(f.Trials.Lock.Doubt), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
+	case f.LacksWait || slices.Contains(f.Permissions.Missing, "+info"):
+		findings = problem(Warning, "user "+f.User+" lacks permission to wait for replicas", why, "grant access on every server", grant)
+	case f.Trials.Lock.Warning != nil:
+		findings = problem(Warning, "a lock "+oneLine(f.Trials.Lock.Warning), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
 	}
 
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {
-		findings = append(findings, bad(Warning, "the Sentinel user lacks permission to list replicas", why,
+		findings = append(findings, problem(Warning, "the Sentinel user lacks permission to list replicas", why,
 			"grant access on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
 	}
 
 	return findings
 }
 
-// grantAtSentinels returns the command that gives rights to the user at the Sentinels.
+// grantAtSentinels returns the command that grants permissions to the Sentinel user.
 func (f *Facts) grantAtSentinels(missing string) string {
 	return rights.Grant(cmp.Or(f.SentinelUser, "default"), nil) + " " + missing
 }
 
 func (f *Facts) missingFailoverFlags() []Finding {
-	if pause := f.Locks.FailoverPause; pause > 0 && pause < f.TTL && (f.TTLGiven || f.HasFile) { // any other TTL gives way to the pause
-		return bad(Serious, fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, pause, f.TTL),
+	if pause := f.Locks.FailoverPause; pause > 0 && pause < f.TTL && (f.TTLGiven || f.HasFile) { // a default TTL is lowered to fit the pause
+		return problem(Serious, fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, pause, f.TTL),
 			"processes refuse to start with this value, because a lock that the server lost can stay in use for a full TTL",
-			fmt.Sprintf("give all clients --%s %s or more, or lower the TTL", cli.FailoverPauseFlag, f.TTL+f.timeAlone()))
+			fmt.Sprintf("give all clients --%s %s or more, or lower the TTL", cli.FailoverPauseFlag, f.TTL+f.splitBrainWindow()))
 	}
 
 	if f.Locks.FailoverPause > 0 {
-		if findings := f.checkGivenPause(); findings != nil {
+		if findings := f.checkConfiguredPause(); findings != nil {
 			return findings
 		}
 	}
@@ -84,25 +84,25 @@ func (f *Facts) missingFailoverFlags() []Finding {
 		longest = max(longest, cli.DefaultRunTTL)
 	}
 
-	pause := longest + f.timeAlone()
-	if f.Locks.FailoverPause >= pause && f.Trials.Pause.hasWorked() {
-		return fine("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
+	pause := longest + f.splitBrainWindow()
+	if f.Locks.FailoverPause >= pause && f.Trials.Pause.succeeded() {
+		return pass("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
 	}
 
-	return bad(Note, what, "a second process can then acquire a lock while the first is still working", f.adviseFlags(longest, pause))
+	return problem(Note, what, "a second process can then acquire a lock while the first is still working", f.adviseFlags(longest, pause))
 }
 
-// checkGivenPause reports a failover pause of the user's that does not work.
-func (f *Facts) checkGivenPause() []Finding {
+// checkConfiguredPause reports a configured failover pause that doesn't work.
+func (f *Facts) checkConfiguredPause() []Finding {
 	const flag = "--" + cli.FailoverPauseFlag
 	switch t := f.Trials.Pause; {
-	case t.isRefused() && script.Denied(script.ErrorText(t.Err)):
-		return bad(Serious, "user "+f.User+" lacks permission to detect a failover", "with "+flag+", locks can't be acquired",
+	case t.isRejected() && script.Denied(script.ErrorText(t.Err)):
+		return problem(Serious, "user "+f.User+" lacks permission to detect a failover", "with "+flag+", locks can't be acquired",
 			"grant access on every server", rights.Grant(f.User, []string{"+info"}))
-	case t.isRefused():
-		return bad(Serious, "the failover pause does not work on this server: "+script.ErrorText(t.Err), "with "+flag+", locks can't be acquired", "remove the flag and "+checkTheFence)
-	case errors.Is(t.Doubt, replication.ErrNoIdentity):
-		return bad(Serious, flag+" can't detect a failover: "+t.Doubt.Error(), "two processes can hold the same lock despite the flag", checkTheFence)
+	case t.isRejected():
+		return problem(Serious, "the failover pause does not work on this server: "+script.ErrorText(t.Err), "with "+flag+", locks can't be acquired", "remove the flag and "+checkTheFence)
+	case errors.Is(t.Warning, replication.ErrNoIdentity):
+		return problem(Serious, flag+" can't detect a failover: "+t.Warning.Error(), "two processes can hold the same lock despite the flag", checkTheFence)
 	}
 
 	return nil
@@ -110,12 +110,12 @@ func (f *Facts) checkGivenPause() []Finding {
 
 const checkTheFence = "check the fencing token wherever the holder writes data"
 
-// describeLossOfLocks names the event that can lose held locks, or returns "" if the doctor knows of none.
+// describeLossOfLocks describes the event that can lose held locks, or returns "" if none is known.
 func (f *Facts) describeLossOfLocks() string {
 	switch {
 	case !f.Info.mayBePrimary():
 		return ""
-	case !f.Info.tellsReplicas():
+	case !f.Info.listsReplicas():
 		return "held locks can be lost if the service fails over"
 	case len(f.Replicas) > 0:
 		return "held locks can be lost if the primary crashes"
@@ -126,15 +126,15 @@ func (f *Facts) describeLossOfLocks() string {
 	return ""
 }
 
-// adviseFlags advises only the flags with which a trial has worked.
+// adviseFlags recommends failover flags, but only those whose trial succeeded.
 func (f *Facts) adviseFlags(longestTTL, pause time.Duration) string {
 	var fix string
 	switch t := f.Trials.Pause; {
-	case t.isRefused() && script.Denied(script.ErrorText(t.Err)):
+	case t.isRejected() && script.Denied(script.ErrorText(t.Err)):
 		fix = "a failover pause would prevent this, but requires the +info permission; without it, " + checkTheFence
-	case t.isRefused() || errors.Is(t.Doubt, replication.ErrNoIdentity):
+	case t.isRejected() || errors.Is(t.Warning, replication.ErrNoIdentity):
 		fix = "a failover pause does not work on this server, so " + checkTheFence
-	case !t.hasWorked():
+	case !t.succeeded():
 		fix = "the failover pause could not be tested on this server; " + checkTheFence
 	default:
 		fix = fmt.Sprintf("if your longest TTL is at most %s (see --ttl), give all clients --%s %s, which blocks new locks for that long after such an event", longestTTL, cli.FailoverPauseFlag, pause)
@@ -143,17 +143,17 @@ func (f *Facts) adviseFlags(longestTTL, pause time.Duration) string {
 		}
 	}
 
-	if f.Trials.Replica.hasWorked() {
+	if f.Trials.Replica.succeeded() {
 		fix += fmt.Sprintf("; --%s 1 makes it rare to lose a lock or a tick's claim, but stops all work while no replica is available", cli.ReplicasFlag)
 	}
 
 	return fix
 }
 
-// timeAlone returns how long a primary that is cut off can go on to renew locks. If the server hides its
-// settings, those of a new Redis count.
-func (f *Facts) timeAlone() time.Duration {
-	if f.Info.tellsReplicas() && len(f.Replicas) == 0 {
+// splitBrainWindow returns how long a partitioned primary can keep renewing locks. It assumes the Redis defaults for
+// settings that the server hides.
+func (f *Facts) splitBrainWindow() time.Duration {
+	if f.Info.listsReplicas() && len(f.Replicas) == 0 {
 		return 0
 	}
 
@@ -170,5 +170,5 @@ func (f *Facts) timeAlone() time.Duration {
 		lag = 10
 	}
 
-	return time.Duration(lag+2) * time.Second // it counts the lag in whole seconds, once a second
+	return time.Duration(lag+2) * time.Second // Redis checks the lag once a second, in whole seconds
 }

@@ -13,24 +13,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Follow says how a worker would hear of changes.
+// Follow is the result of testing change capture.
 type Follow struct {
-	Sources []flush.Source      // of the mappings with follow; nil without any
-	Use     rights.Requirements // of both methods
+	Sources  []flush.Source      // source types of the mappings with follow; nil if there are none
+	Required rights.Requirements // permissions for both keyspace notifications and client tracking
 
 	// The results of flush.TryFollow.
 	State flush.FollowState
 	Err   error
 }
 
-// followedTypes has for each source the command of the worker's test write, and its class of keyspace notifications:
+// followedTypes maps a source type to the worker's test write command and its keyspace notification class:
 // https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/#configuration
 var followedTypes = map[flush.Source]struct{ command, class string }{
 	flush.Strings: {"set", "$"}, flush.Documents: {"set", "$"}, flush.Hashes: {"hset", "h"}, flush.Sets: {"sadd", "s"},
 	flush.SortedSets: {"zadd", "z"}, flush.Lists: {"rpush", "l"}, flush.Streams: {"xadd", "t"},
 }
 
-// tryFollow lets the worker's own code subscribe, if a mapping has follow.
+// tryFollow tests change capture with the worker's own code, if any mapping uses follow.
 func tryFollow(ctx context.Context, conn lockkeeper.Conn, cfg flush.Config, prefix string, onCluster bool) (f Follow) {
 	var writes []string
 	for _, m := range cfg.Mappings {
@@ -45,15 +45,15 @@ func tryFollow(ctx context.Context, conn lockkeeper.Conn, cfg flush.Config, pref
 		return f
 	}
 
-	f.Use = rights.Follow(prefix, onCluster, writes)
-	ctx, cancel := context.WithTimeout(ctx, trialTime)
+	f.Required = rights.Follow(prefix, onCluster, writes)
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
 
 	f.State, f.Err = flush.TryFollow(ctx, conn, cfg)
 	return f
 }
 
-// checkFollow reports how a worker would hear of changes. If it can't, it scans, so nothing is serious.
+// checkFollow reports how a worker would capture changes. No finding is serious, because workers fall back to scanning.
 func checkFollow(f *Facts) []Finding {
 	const why = "the worker can only find changes by scanning, which is slower and adds load on Redis"
 	w := &f.Follow
@@ -61,26 +61,26 @@ func checkFollow(f *Facts) []Finding {
 	case w.Sources == nil:
 		return nil
 	case w.Err == nil && w.State.Unheard != "":
-		return bad(Warning, "change capture would use "+w.State.Method+", which are not reporting expired hash fields",
+		return problem(Warning, "change capture would use "+w.State.Method+", which are not reporting expired hash fields",
 			"when a field expires, its column keeps the old value until the next scan", "add x to notify-keyspace-events", f.enableNotifications()...)
 	case w.Err == nil:
 		return []Finding{{Level: OK, What: "change capture would use " + w.State.Method, brief: "via " + w.State.Method}}
 	case errors.Is(w.Err, context.DeadlineExceeded):
-		return bad(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check the job's status", f.FlushOrigin.Command("status"))
+		return problem(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check the job's status", f.FlushOrigin.Command("status"))
 	}
 
 	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {
 	case script.Denied(w.Err.Error()):
-		return bad(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", rights.Grant(f.User, f.forServer(w.Use).Rights()))
+		return problem(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", rights.Grant(f.User, f.forServer(w.Required).Rights()))
 	case strings.Contains(w.Err.Error(), "notifications are off"):
-		return bad(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
+		return problem(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
 	}
 
-	return bad(Warning, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
+	return problem(Warning, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
 }
 
-// enableNotifications returns the command that adds the missing classes, if the server tells those that it has.
+// enableNotifications returns the command that adds the missing notification classes, if the current ones are known.
 func (f *Facts) enableNotifications() []string {
 	classes, isKnown := f.Config["notify-keyspace-events"]
 	if missing := f.missingClasses(classes); isKnown && missing != "" {

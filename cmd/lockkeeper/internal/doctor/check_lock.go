@@ -17,36 +17,36 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Trial is the outcome of a real lock under a random name. The zero value was not tried.
+// A Trial is the result of using a real, randomly named lock. The zero value means that the trial didn't run.
 type Trial struct {
-	IsTried bool
-	Step    string // that has failed: acquire, renew or release
+	Ran     bool
+	Step    string // the step that failed: acquire, renew or release
 	Err     error
-	Doubt   error // why a protection is off although the lock works, as the lock client has logged it
+	Warning error // the lock works, but the client logged that a failover protection is disabled
 }
 
-func (t Trial) hasWorked() bool { return t.IsTried && t.Err == nil }
+func (t Trial) succeeded() bool { return t.Ran && t.Err == nil }
 
-// isRefused reports whether the same attempt would fail again. Otherwise the server was only slow or silent.
-func (t Trial) isRefused() bool {
+// isRejected reports whether a retry would fail too, as opposed to the server being slow or unresponsive.
+func (t Trial) isRejected() bool {
 	return script.ErrorText(t.Err) != "" || errors.As(t.Err, new(*replication.TooFewError))
 }
 
-// Trials are those with the user's settings, and those with the settings that the doctor may advise.
+// Trials holds the results for the user's settings and for those that doctor may recommend.
 type Trials struct {
 	Lock    Trial // with the user's settings, except for the failover pause
-	Pause   Trial // of a failover pause, whether the user has one or not
-	Replica Trial // of --replicas 1, if the user has none
+	Pause   Trial // with a failover pause, whether or not one is configured
+	Replica Trial // with --replicas 1, if that flag isn't set
 }
 
-// trialTime limits each trial.
-const trialTime = 10 * time.Second
+// trialTimeout limits each trial.
+const trialTimeout = 10 * time.Second
 
-// tryLocks makes the trials. cfg has the user's settings.
+// tryLocks runs the trials. cfg holds the user's settings.
 func tryLocks(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, mayHaveReplicas bool) (all Trials) {
 	cfg.FailoverPause = 0
 	all.Lock = tryLock(ctx, conn, cfg)
-	if !all.Lock.hasWorked() {
+	if !all.Lock.succeeded() {
 		return all
 	}
 
@@ -59,7 +59,7 @@ func tryLocks(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, 
 	return all
 }
 
-// tryLock takes, renews and releases a lock.
+// tryLock acquires, renews and releases a lock.
 func tryLock(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) Trial {
 	name := trialName()
 	return runTrial(ctx, conn, cfg, name, func(ctx context.Context, lock *lockkeeper.Lock) (string, error) {
@@ -76,8 +76,8 @@ func tryLock(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) T
 	})
 }
 
-// tryPause asks for a lock with a failover pause, which begins at its first use. Under a prefix of its own, that is no
-// pause for the user's locks. The hash tag in the prefix leaves the pause a single key, also on a cluster.
+// tryPause tries to acquire a lock with a failover pause. The pause starts on first use, so the trial has its own
+// prefix to avoid pausing the user's locks. The hash tag in that prefix limits the pause to one key, even on a cluster.
 func tryPause(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) Trial {
 	if cfg.Prefix == lockkeeper.NoPrefix {
 		cfg.Prefix = ""
@@ -98,72 +98,71 @@ func tryPause(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) 
 	})
 }
 
-// runTrial calls steps with a lock of a new client, and then deletes the lock's keys.
+// runTrial calls steps with a lock from a new client, then deletes the lock's keys.
 func runTrial(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, name string,
 	steps func(context.Context, *lockkeeper.Lock) (step string, err error)) Trial {
-	log := &doubtLog{Handler: slog.DiscardHandler}
+	log := &warningLog{Handler: slog.DiscardHandler}
 	cfg.Logger = slog.New(log)
 	locks, err := lockkeeper.New(conn, cfg)
 	if err != nil { // such as a TTL that is too short, which other checks report
 		return Trial{}
 	}
 
-	trying, cancel := context.WithTimeout(ctx, trialTime)
+	trialCtx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
 
-	t := Trial{IsTried: true}
-	t.Step, t.Err = steps(trying, locks.Mutex(name))
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), askMost)
+	t := Trial{Ran: true}
+	t.Step, t.Err = steps(trialCtx, locks.Mutex(name))
+	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 
-	_ = locks.Close(closing) // a TTL ends what is left
+	_ = locks.Close(closeCtx) // anything left behind expires
 	keys := core.LockKeys(locks.Prefix() + name)
 	deleteKeys(ctx, conn, keys[:]...)
-	t.Doubt = log.first()
+	t.Warning = log.first()
 	return t
 }
 
-// deleteKeys deletes the keys of a trial, also after an interrupt.
+// deleteKeys deletes a trial's keys, even if ctx is canceled.
 func deleteKeys(ctx context.Context, conn lockkeeper.Conn, keys ...string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askMost)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 
-	_, _ = conn.Eval(ctx, "return redis.call('DEL', unpack(KEYS))", keys, nil) // the trial has shown any trouble
+	_, _ = conn.Eval(ctx, "return redis.call('DEL', unpack(KEYS))", keys, nil) // the trial already reports errors
 }
 
-// A doubtLog keeps the first protection of which a lock client logs that it is off.
-type doubtLog struct {
+// A warningLog is a slog.Handler that records a lock client's first warning about a disabled failover protection.
+type warningLog struct {
 	slog.Handler
-	mu    sync.Mutex
-	doubt error
+	mu      sync.Mutex
+	warning error
 }
 
-func (l *doubtLog) Enabled(context.Context, slog.Level) bool { return true }
+func (l *warningLog) Enabled(context.Context, slog.Level) bool { return true }
 
-func (l *doubtLog) Handle(_ context.Context, record slog.Record) error {
+func (l *warningLog) Handle(_ context.Context, record slog.Record) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	for attr := range record.Attrs {
 		err, _ := attr.Value.Any().(error)
 		if errors.Is(err, replication.ErrCantWait) || errors.Is(err, replication.ErrNoIdentity) {
-			l.doubt = cmp.Or(l.doubt, err)
+			l.warning = cmp.Or(l.warning, err)
 		}
 	}
 
 	return nil
 }
 
-func (l *doubtLog) first() error {
+func (l *warningLog) first() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-
-	return l.doubt
+	return l.warning
 }
 
-// canDelete reports whether a trial could remove its keys again.
+// canDelete reports whether a trial would be able to clean up its keys.
 func (f *Facts) canDelete() bool {
-	return !slices.Contains(slices.Concat(f.Rights.Missing, f.Rights.Gone), "+del")
+	return !slices.Contains(slices.Concat(f.Permissions.Missing, f.Permissions.Unsupported), "+del")
 }
 
 func (f *Facts) lacksWaitForReplicas() bool { return f.LacksWait && f.Locks.Replicas > 0 }
@@ -172,27 +171,27 @@ func (f *Facts) lacksWaitForReplicas() bool { return f.LacksWait && f.Locks.Repl
 func checkLock(f *Facts) []Finding {
 	t := f.Trials.Lock
 	switch {
-	case !f.canDelete(), script.Denied(script.ErrorText(t.Err)) && len(f.Rights.Missing) > 0 && !f.lacksWaitForReplicas():
-		return bad(Note, "could not test locking or the failover pause, because user "+f.User+" lacks permissions",
+	case !f.canDelete(), script.Denied(script.ErrorText(t.Err)) && len(f.Permissions.Missing) > 0 && !f.lacksWaitForReplicas():
+		return problem(Note, "could not test locking or the failover pause, because user "+f.User+" lacks permissions",
 			"the remaining checks are read-only and can miss a command that the server rejects", "run doctor as the Redis user that acquires your locks")
-	case !t.IsTried:
+	case !t.Ran:
 		return nil
 	case t.Err == nil:
-		return fine("acquired, renewed and released a test lock")
+		return pass("acquired, renewed and released a test lock")
 	}
 
 	what := "could not " + t.Step + " a test lock: " + oneLine(t.Err)
 	const why = "your locks, schedules and flush jobs would fail in the same way"
 	switch {
 	case errors.As(t.Err, new(*replication.TooFewError)):
-		return bad(Serious, what, "with this value of --"+cli.ReplicasFlag+", locks can't be acquired", "bring the replicas back online, or lower the value")
+		return problem(Serious, what, "with this value of --"+cli.ReplicasFlag+", locks can't be acquired", "bring the replicas back online, or lower the value")
 	case f.lacksWaitForReplicas():
-		return bad(Serious, what, "with --"+cli.ReplicasFlag+", locks can't be acquired", "allow WAIT on every server, or remove the flag", rights.Grant(f.User, []string{"+wait"}))
-	case t.isRefused() && f.Locks.Replicas > 0 && script.LacksCommand(script.ErrorText(t.Err)):
-		return bad(Serious, what, why, "if the missing command is WAIT, remove the --"+cli.ReplicasFlag+" flag")
-	case t.isRefused():
-		return bad(Serious, what, why, "resolve the error that the server reported; if it is a restriction of your managed service, Lockkeeper can't run there")
+		return problem(Serious, what, "with --"+cli.ReplicasFlag+", locks can't be acquired", "allow WAIT on every server, or remove the flag", rights.Grant(f.User, []string{"+wait"}))
+	case t.isRejected() && f.Locks.Replicas > 0 && script.LacksCommand(script.ErrorText(t.Err)):
+		return problem(Serious, what, why, "if the missing command is WAIT, remove the --"+cli.ReplicasFlag+" flag")
+	case t.isRejected():
+		return problem(Serious, what, why, "resolve the error that the server reported; if it is a restriction of your managed service, Lockkeeper can't run there")
 	}
 
-	return bad(Warning, what, why+", unless the error was transient", "review the other findings, then run doctor again")
+	return problem(Warning, what, why+", unless the error was transient", "review the other findings, then run doctor again")
 }

@@ -28,7 +28,7 @@ func checkSentinel(f *Facts) []Finding {
 		commands = append(commands, f.doctorCommand(cli.Sentinel, f.Server+"/"+name))
 	}
 
-	return bad(Serious, "this address belongs to a Sentinel, not a data server",
+	return problem(Serious, "this address belongs to a Sentinel, not a data server",
 		"a Sentinel directs clients to the primary and can't store locks", "use a Sentinel URL that lists all your Sentinels", commands...)
 }
 
@@ -58,26 +58,26 @@ func checkRole(f *Facts) []Finding {
 		return nil
 	case f.Info.isReplica():
 		primary := f.Info["master_host"] + ":" + f.Info["master_port"]
-		return bad(Serious, "this server is a replica of "+primary,
+		return problem(Serious, "this server is a replica of "+primary,
 			"replicas reject writes, so locks can't be acquired here", "connect to the primary", f.doctorCommand(cli.OneServer, primary))
 	case f.Info["role"] == "active-replica":
-		return bad(Serious, "this server is one of two active primaries (active-replica)",
+		return problem(Serious, "this server is one of two active primaries (active-replica)",
 			"each server grants locks independently, so two processes can hold the same lock", "set active-replica no on both servers, and make one a replica of the other")
 	}
 
-	return fine("the server is a primary")
+	return pass("the server is a primary")
 }
 
 func checkCluster(f *Facts) []Finding {
 	switch {
 	case f.IsSharded:
-		return bad(Warning, "a proxy shards keys across several servers",
-			f.harm("a lock can get a second holder if the proxy reassigns its key to another server", "a flush job rejects keys that lack the job's hash tag"),
+		return problem(Warning, "a proxy shards keys across several servers",
+			f.consequences("a lock can get a second holder if the proxy reassigns its key to another server", "a flush job rejects keys that lack the job's hash tag"),
 			"configure the proxy to shard by hash tag and keep failed servers in its pool")
 	case f.Info["cluster_enabled"] == "":
 		return nil
 	case f.Info["cluster_enabled"] != "1":
-		return fine("cluster mode is disabled")
+		return pass("cluster mode is disabled")
 	}
 
 	broken := ""
@@ -89,7 +89,7 @@ func checkCluster(f *Facts) []Finding {
 	timeout := time.Duration(ms) * time.Millisecond
 	switch {
 	case f.Topology != cli.Cluster && f.HasAllKeys && broken == "":
-		return bad(Note, "this server is the only primary of a cluster", "if you add another primary, requests for the locks in its hash slots will fail (MOVED)",
+		return problem(Note, "this server is the only primary of a cluster", "if you add another primary, requests for the locks in its hash slots will fail (MOVED)",
 			"use a Redis Cluster URL", f.doctorCommand(cli.Cluster, f.Server))
 	case f.Topology != cli.Cluster:
 		what := "this server is part of a Redis Cluster"
@@ -97,12 +97,12 @@ func checkCluster(f *Facts) []Finding {
 			what += ", which " + broken
 		}
 
-		return bad(Serious, what, "requests for locks on other nodes fail (MOVED)", "use a Redis Cluster URL", f.doctorCommand(cli.Cluster, f.Server))
+		return problem(Serious, what, "requests for locks on other nodes fail (MOVED)", "use a Redis Cluster URL", f.doctorCommand(cli.Cluster, f.Server))
 	case broken != "":
-		return bad(Serious, "the cluster "+broken, "locks in the unavailable hash slots can't be acquired or renewed", "bring the nodes that own those hash slots back online", "CLUSTER NODES")
-	case f.Info.tellsReplicas() && len(f.Replicas) == 0:
+		return problem(Serious, "the cluster "+broken, "locks in the unavailable hash slots can't be acquired or renewed", "bring the nodes that own those hash slots back online", "CLUSTER NODES")
+	case f.Info.listsReplicas() && len(f.Replicas) == 0:
 		return withoutReplica("a cluster primary")
-	case known && f.isSlow(clusterDetectionFactor, timeout):
+	case known && f.isFailoverSlow(clusterDetectionFactor, timeout):
 		return f.slowFailover(clusterDetectionFactor, timeout, "CONFIG SET cluster-node-timeout")
 	}
 
@@ -110,37 +110,37 @@ func checkCluster(f *Facts) []Finding {
 		return nil
 	}
 
-	return fine("all hash slots are served")
+	return pass("all hash slots are served")
 }
 
-func checkRights(f *Facts) []Finding {
-	r := &f.Rights
+func checkPermissions(f *Facts) []Finding {
+	r := &f.Permissions
 	switch {
 	case !r.Known:
 		return nil
-	case len(r.Missing)+len(r.Gone) > 0:
-		return append(f.missingCommands(), f.missingRights()...)
-	case r.Refusal != nil:
-		return bad(Serious, "Redis rejects Lua scripts: "+oneLine(r.Refusal), "every lock operation runs as a script", "allow EVAL and EVALSHA")
+	case len(r.Missing)+len(r.Unsupported) > 0:
+		return append(f.missingCommands(), f.missingPermissions()...)
+	case r.Err != nil:
+		return problem(Serious, "Redis rejects Lua scripts: "+oneLine(r.Err), "every lock operation runs as a script", "allow EVAL and EVALSHA")
 	case f.Config != nil && !f.Network.Local:
-		return bad(Note, fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
-			"an attacker who compromises a program that connects as this user gains the same permissions", "create a dedicated user for Lockkeeper", f.rule())
+		return problem(Note, fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
+			"an attacker who compromises a program that connects as this user gains the same permissions", "create a dedicated user for Lockkeeper", f.aclRule())
 	}
 
-	return fine("user %s has all required permissions", f.User)
+	return pass("user %s has all required permissions", f.User)
 }
 
-// A loss groups missing rights that have the same effect.
-type loss struct {
-	level  Level
-	why    string // "" if locks don't work at all
-	rights []string
+// An impact groups missing permissions that have the same effect.
+type impact struct {
+	level       Level
+	why         string // "" if locks don't work at all
+	permissions []string
 }
 
-// losses groups missing rights by their effect, the worst first.
-func (f *Facts) losses(missing []string) (list []loss) {
+// groupByImpact groups missing permissions by their effect, most severe first.
+func (f *Facts) groupByImpact(missing []string) (list []impact) {
 	for _, without := range []string{"", rights.NoMigration, rights.NobodyWoken, rights.DeadServed, rights.NoList} {
-		l := loss{level: Serious}
+		l := impact{level: Serious}
 		if without != "" {
 			l.level, l.why = Warning, "locks work, but "+without
 		}
@@ -148,15 +148,15 @@ func (f *Facts) losses(missing []string) (list []loss) {
 		for _, right := range missing {
 			meaning := rights.Without(right)
 			if f.Flush && meaning == rights.NoList {
-				meaning = "" // a worker of a flush needs SCAN
+				meaning = "" // flush workers require SCAN
 			}
 
 			if meaning == without {
-				l.rights = append(l.rights, right)
+				l.permissions = append(l.permissions, right)
 			}
 		}
 
-		if len(l.rights) > 0 {
+		if len(l.permissions) > 0 {
 			list = append(list, l)
 		}
 	}
@@ -164,41 +164,41 @@ func (f *Facts) losses(missing []string) (list []loss) {
 	return list
 }
 
-// missingRights returns one finding for each group of missing rights.
-func (f *Facts) missingRights() []Finding {
+// missingPermissions returns one finding for each group of missing permissions.
+func (f *Facts) missingPermissions() []Finding {
 	var findings []Finding
-	for _, l := range f.losses(f.Rights.Missing) {
+	for _, l := range f.groupByImpact(f.Permissions.Missing) {
 		if l.why == "" {
 			l.why = "operations that require these permissions fail (NOPERM)"
-			if slices.Contains(l.rights, "+eval") {
+			if slices.Contains(l.permissions, "+eval") {
 				l.why += "; other permissions can't be checked without +eval"
 			}
 		}
 
-		findings = append(findings, bad(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.rights, " ")), l.why, "", rights.Grant(f.User, l.rights))...)
+		findings = append(findings, problem(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.permissions, " ")), l.why, "", rights.Grant(f.User, l.permissions))...)
 	}
 
 	if len(findings) > 0 {
 		findings[0].Fix = "grant the missing permissions (first command), or set up the user with only those that Lockkeeper needs (second command)"
-		findings[0].Commands = append(findings[0].Commands, f.rule())
+		findings[0].Commands = append(findings[0].Commands, f.aclRule())
 	}
 
 	return findings
 }
 
-// missingCommands does the same for commands that are disabled or renamed.
+// missingCommands is like missingPermissions, for commands that are disabled or renamed.
 func (f *Facts) missingCommands() []Finding {
 	var findings []Finding
-	for _, l := range f.losses(f.Rights.Gone) {
+	for _, l := range f.groupByImpact(f.Permissions.Unsupported) {
 		if l.why == "" {
 			l.why = "operations that use these commands fail (ERR unknown command)"
-			if slices.Contains(l.rights, "+eval") {
+			if slices.Contains(l.permissions, "+eval") {
 				l.why += "; other commands can't be checked without EVAL"
 			}
 		}
 
-		names := strings.ToUpper(strings.ReplaceAll(strings.Join(l.rights, ", "), "+", ""))
-		findings = append(findings, bad(l.level, "this server does not provide "+names+" (disabled, renamed, or not allowed in scripts)", l.why, "")...)
+		names := strings.ToUpper(strings.ReplaceAll(strings.Join(l.permissions, ", "), "+", ""))
+		findings = append(findings, problem(l.level, "this server does not provide "+names+" (disabled, renamed, or not allowed in scripts)", l.why, "")...)
 	}
 
 	if len(findings) > 0 {
@@ -212,7 +212,7 @@ func (f *Facts) missingCommands() []Finding {
 	return findings
 }
 
-// oneLine returns the text of joined errors in one line.
+// oneLine formats a multiline error, such as one from errors.Join, as a single line.
 func oneLine(err error) string {
 	return strings.Join(strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' }), "; ")
 }
@@ -225,65 +225,65 @@ func checkPassword(f *Facts) []Finding {
 		return !strings.HasPrefix(a, "127.") && a != "::1"
 	})
 	switch {
-	case !f.Network.Open:
-		return fine("Redis requires a password")
+	case !f.Network.NoPassword:
+		return pass("Redis requires a password")
 	case !f.Network.Local:
 		level := Warning
 		if f.Network.Public {
 			level = Serious
 		}
 
-		return bad(level, "Redis accepts connections from other hosts without a password", why, "set a password on the server and in all clients", "CONFIG SET requirepass PASSWORD")
+		return problem(level, "Redis accepts connections from other hosts without a password", why, "set a password on the server and in all clients", "CONFIG SET requirepass PASSWORD")
 	case f.Config["protected-mode"] == "":
 		return nil
 	case f.Config["protected-mode"] == "no" && !isLocal:
-		return bad(Warning, "Redis has no password and allows connections from other hosts (protected-mode no)", why,
+		return problem(Warning, "Redis has no password and allows connections from other hosts (protected-mode no)", why,
 			"restrict Redis to local connections, or set a password", "CONFIG SET protected-mode yes")
 	}
 
-	return fine("no password, but only local connections are allowed")
+	return pass("no password, but only local connections are allowed")
 }
 
 func checkEncryption(f *Facts) []Finding {
 	switch {
 	case f.Network.SkipsVerify:
-		return bad(Note, "the connection is encrypted, but the server certificate is not verified (skip_verify)",
+		return problem(Note, "the connection is encrypted, but the server certificate is not verified (skip_verify)",
 			"anyone on the network could impersonate the server and capture the password", "if your provider offers a CA certificate, pass it with --redis-ca-file and remove skip_verify")
 	case f.Network.TLS:
-		return fine("TLS")
+		return pass("TLS")
 	case f.Network.Local:
-		return fine("the connection is local to this host")
+		return pass("the connection is local to this host")
 	}
 
-	return bad(Note, "the connection is not encrypted", "anyone who can intercept the traffic can read the password, and read or modify the data",
+	return problem(Note, "the connection is not encrypted", "anyone who can intercept the traffic can read the password, and read or modify the data",
 		"on an untrusted network, enable TLS on the server (tls-port) and connect with rediss://")
 }
 
 func checkSettings(f *Facts) []Finding {
 	const why = "the command requires an ACL permission, and some managed services block it for all users"
 	if f.Info == nil {
-		return bad(Note, "INFO was denied, so most checks were skipped", why, "use a Redis user with these permissions", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
+		return problem(Note, "INFO was denied, so most checks were skipped", why, "use a Redis user with these permissions", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
 	}
 
 	var findings []Finding
 	if f.Config == nil {
-		findings = bad(Note, "CONFIG was denied, so the settings for persistence, required replicas, timeouts and buffers were not checked", why,
+		findings = problem(Note, "CONFIG was denied, so the settings for persistence, required replicas, timeouts and buffers were not checked", why,
 			"use a Redis user with these permissions, or check the settings of your managed service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
 	}
 
 	if hidden := f.hiddenFacts(); len(hidden) > 0 {
-		findings = append(findings, bad(Note, "the server does not report "+strings.Join(hidden, ", ")+", so the related checks were skipped",
+		findings = append(findings, problem(Note, "the server does not report "+strings.Join(hidden, ", ")+", so the related checks were skipped",
 			"some managed services hide these values", "check the settings of your managed service")...)
 	}
 
 	if findings == nil {
-		return fine("all settings are readable")
+		return pass("all settings are readable")
 	}
 
 	return findings
 }
 
-// hiddenFacts returns the fields of INFO and the settings whose absence silences a check.
+// hiddenFacts returns the missing INFO fields and settings that cause a check to be skipped.
 func (f *Facts) hiddenFacts() (names []string) {
 	for _, field := range []string{"redis_version", "role", "used_memory", "maxmemory", "aof_enabled", "rdb_last_bgsave_status", "connected_clients"} {
 		if f.Info[field] == "" {
@@ -292,7 +292,7 @@ func (f *Facts) hiddenFacts() (names []string) {
 	}
 
 	for _, name := range []string{"appendfsync", "save", "min-replicas-to-write", "timeout", "tcp-keepalive", "client-output-buffer-limit", "lua-time-limit"} {
-		if _, isTold := f.Config[name]; f.Config != nil && !isTold {
+		if _, isKnown := f.Config[name]; f.Config != nil && !isKnown {
 			names = append(names, name)
 		}
 	}

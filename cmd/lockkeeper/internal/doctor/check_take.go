@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
-// waitAsWorker tries the wait for replicas with the worker's own code.
-func (p *Patient) waitAsWorker(ctx context.Context, f *Facts) error {
+// waitAsWorker tests waiting for replicas, using the worker's own code.
+func (p *Target) waitAsWorker(ctx context.Context, f *Facts) error {
 	if !p.Takes {
 		return nil
 	}
@@ -23,18 +23,18 @@ func (p *Patient) waitAsWorker(ctx context.Context, f *Facts) error {
 		err = fmt.Errorf("%w: it considers only %d of the %d replicas alive", replication.ErrCantWait, waitsFor, len(f.Replicas))
 	}
 
-	f.WaitDoubt = err
+	f.WaitErr = err
 	return err
 }
 
-// checkTake reports what keeps mappings with take from writing each entry exactly once.
+// checkTake reports anything that prevents take mappings from writing each entry exactly once.
 func checkTake(f *Facts) []Finding {
 	if !f.Takes {
 		return nil
 	}
 
 	if f.Info == nil {
-		return bad(Warning, "without INFO, a worker can't check the eviction policy or detect replicas",
+		return problem(Warning, "without INFO, a worker can't check the eviction policy or detect replicas",
 			"Redis could evict staged entries, and a failover can restore entries that were already written", "allow INFO")
 	}
 
@@ -42,23 +42,23 @@ func checkTake(f *Facts) []Finding {
 		return findings
 	}
 
-	return fine("Redis reports nothing that would lose or duplicate consumed entries")
+	return pass("Redis reports nothing that would lose or duplicate consumed entries")
 }
 
 func (f *Facts) takeEviction() []Finding {
 	const command = "CONFIG SET maxmemory-policy noeviction"
 	switch e := f.Info.Eviction(); {
 	case e.Policy == "":
-		return bad(Note, "the server does not report whether it can evict staged entries before they are written",
+		return problem(Note, "the server does not report whether it can evict staged entries before they are written",
 			"an evicted entry never reaches the database", turnEvictionOff)
 	case e.Scope == flushstate.EvictsUnknown:
-		return bad(Warning, "the server may evict staged entries before they are written: it uses an unrecognized eviction policy ("+e.Policy+")",
+		return problem(Warning, "the server may evict staged entries before they are written: it uses an unrecognized eviction policy ("+e.Policy+")",
 			"an evicted entry never reaches the database; flush run logs a warning and continues", turnEvictionOff)
 	case e.LosesAnyKey():
-		return bad(Serious, "Redis could evict staged entries before they are written (maxmemory-policy "+e.Policy+")",
+		return problem(Serious, "Redis could evict staged entries before they are written (maxmemory-policy "+e.Policy+")",
 			"flush run refuses to use this server, even with --allow-eviction", "", command)
 	case e.Limited && e.Scope == flushstate.EvictsKeysWithTTL:
-		return bad(Note, "Redis can evict counters and queues that have a TTL (maxmemory-policy "+e.Policy+")",
+		return problem(Note, "Redis can evict counters and queues that have a TTL (maxmemory-policy "+e.Policy+")",
 			"entries that are evicted before they are consumed never reach the database", "don't set a TTL on these keys, or disable eviction", command)
 	}
 
@@ -66,19 +66,19 @@ func (f *Facts) takeEviction() []Finding {
 }
 
 func (f *Facts) takePersistence() []Finding {
-	const holds = "the job detects this and stops consuming until you run flush resume --accept-restored, which writes those entries a second time"
+	const halts = "the job detects this and stops consuming until you run flush resume --accept-restored, which writes those entries a second time"
 	switch sync := f.Config["appendfsync"]; {
 	case f.Info["aof_enabled"] == "", f.Info["aof_enabled"] == "1" && sync == "":
-		return bad(Note, "the server does not report whether a crash can restore entries that were already written", "if so, "+holds, "check the settings of your managed service")
+		return problem(Note, "the server does not report whether a crash can restore entries that were already written", "if so, "+halts, "check the settings of your managed service")
 	case f.Info["aof_enabled"] == "1" && sync != "always":
-		return bad(Note, "a host crash can restore entries that were just written to the database", holds, "", "CONFIG SET appendfsync always")
+		return problem(Note, "a host crash can restore entries that were just written to the database", halts, "", "CONFIG SET appendfsync always")
 	case f.Info["aof_enabled"] != "0":
 		return nil
-	case f.savesNothing():
-		return bad(Warning, "a Redis restart loses entries that have not been written to the database yet", "flush load can't recover them", "", "CONFIG SET appendonly yes")
+	case f.snapshotsDisabled():
+		return problem(Warning, "a Redis restart loses entries that have not been written to the database yet", "flush load can't recover them", "", "CONFIG SET appendonly yes")
 	}
 
-	return bad(Warning, "after a crash, the last snapshot restores entries that were already written to the database", holds, "", "CONFIG SET appendonly yes")
+	return problem(Warning, "after a crash, the last snapshot restores entries that were already written to the database", halts, "", "CONFIG SET appendonly yes")
 }
 
 func (f *Facts) takeReplicas() (findings []Finding) {
@@ -87,21 +87,21 @@ func (f *Facts) takeReplicas() (findings []Finding) {
 	const risk = "a failover can restore entries that were already written, which halts the job"
 	switch grant := rights.Grant(f.User, []string{"+wait"}); {
 	case f.LacksWait && len(f.Replicas) > 0:
-		findings = bad(Serious, "user "+f.User+" lacks permission to wait for staged batches to replicate", why, "allow WAIT on every server", grant)
-	case f.LacksWait && f.Info.tellsReplicas():
-		findings = bad(Note, "user "+f.User+" can't run WAIT, which take mappings require as soon as the server has a replica", why, "", grant)
-	case f.WaitDoubt == nil: // nothing to report
-	case !errors.Is(f.WaitDoubt, replication.ErrCantWait):
-		findings = bad(Note, "could not test whether a worker can wait for replicas: "+oneLine(f.WaitDoubt), "if it can't, "+risk, "resolve the error, then run doctor again")
-	case !f.Info.tellsReplicas() || len(f.Replicas) > 0:
-		findings = bad(Warning, "a worker "+oneLine(f.WaitDoubt), risk, "check the replica logs; the server must allow WAIT and list its replicas in INFO")
+		findings = problem(Serious, "user "+f.User+" lacks permission to wait for staged batches to replicate", why, "allow WAIT on every server", grant)
+	case f.LacksWait && f.Info.listsReplicas():
+		findings = problem(Note, "user "+f.User+" can't run WAIT, which take mappings require as soon as the server has a replica", why, "", grant)
+	case f.WaitErr == nil: // nothing to report
+	case !errors.Is(f.WaitErr, replication.ErrCantWait):
+		findings = problem(Note, "could not test whether a worker can wait for replicas: "+oneLine(f.WaitErr), "if it can't, "+risk, "resolve the error, then run doctor again")
+	case !f.Info.listsReplicas() || len(f.Replicas) > 0:
+		findings = problem(Warning, "a worker "+oneLine(f.WaitErr), risk, "check the replica logs; the server must allow WAIT and list its replicas in INFO")
 	default:
-		findings = bad(Note, "a worker "+oneLine(f.WaitDoubt), "as soon as the server has a replica, "+risk, "use a server that allows WAIT and lists its replicas in INFO")
+		findings = problem(Note, "a worker "+oneLine(f.WaitErr), "as soon as the server has a replica, "+risk, "use a server that allows WAIT and lists its replicas in INFO")
 	}
 
 	for _, r := range f.Replicas {
 		if r.State != "online" || r.Lag > 10 {
-			findings = append(findings, bad(Warning, "replica "+r.Address+" may still contain entries that were already consumed",
+			findings = append(findings, problem(Warning, "replica "+r.Address+" may still contain entries that were already consumed",
 				"a failover to this replica would restore entries that were already written, which halts the job", "check the replica's log")...)
 		}
 	}

@@ -18,25 +18,25 @@ func checkClock(f *Facts) []Finding {
 
 	var findings []Finding
 	if c.Stepped > 0 {
-		findings = append(findings, bad(Warning, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", short(c.Stepped)),
+		findings = append(findings, problem(Warning, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", formatDuration(c.Stepped)),
 			"if the server clock jumps forward, locks expire while their holders "+
 				"are still working; if it jumps back, locks of dead processes last longer", keep)...)
 	}
 
 	if ahead := f.Keys.FenceAhead; ahead > time.Minute {
-		findings = append(findings, bad(Warning, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", short(ahead)),
+		findings = append(findings, problem(Warning, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", formatDuration(ahead)),
 			"either the keys came from another server, or the clock was set back, which makes locks of dead processes last longer", keep)...)
 	}
 
-	if off := c.sure(); off.Abs() > time.Second && c.Stepped == 0 {
-		findings = append(findings, bad(Warning, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), short(c.Error)),
+	if off := c.minOffset(); off.Abs() > time.Second && c.Stepped == 0 {
+		findings = append(findings, problem(Warning, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), formatDuration(c.Error)),
 			"one of the clocks is wrong. If a correction moves the server clock forward, locks expire early. Schedulers use their own host's clock",
 			keep, "timedatectl set-ntp true")...)
 	}
 
 	for _, r := range f.Replicas {
-		to := r.Clock.against(c)
-		if !to.Known || to.sure().Abs() <= core.DefaultMargin(f.TTL) {
+		to := r.Clock.relativeTo(c)
+		if !to.Known || to.minOffset().Abs() <= core.DefaultMargin(f.TTL) {
 			continue
 		}
 
@@ -45,33 +45,33 @@ func checkClock(f *Facts) []Finding {
 			why = "after a failover to this replica, locks of dead processes last longer"
 		}
 
-		findings = append(findings, bad(Warning, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), short(to.Error)), why, keep)...)
+		findings = append(findings, problem(Warning, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), formatDuration(to.Error)), why, keep)...)
 	}
 
 	if len(findings) > 0 {
 		return findings
 	}
 
-	return fine("the server clock is within %s of this host's", short(c.Ahead.Abs()+c.Error))
+	return pass("the server clock is within %s of this host's", formatDuration(c.Ahead.Abs()+c.Error))
 }
 
 func direction(ahead time.Duration) string {
 	if ahead < 0 {
-		return short(-ahead) + " behind"
+		return formatDuration(-ahead) + " behind"
 	}
 
-	return short(ahead) + " ahead of"
+	return formatDuration(ahead) + " ahead of"
 }
 
-// checkLatency compares the latency with the time that a renewal has. The client sends a renewal
-// after a third of the TTL, and waits for its answer for a quarter of the TTL.
+// checkLatency compares the latency with the renewal timeout. The client renews after a third of the TTL, and waits up
+// to a quarter of the TTL for the reply.
 func checkLatency(f *Facts) []Finding {
 	l := f.Latency
 	if l.N == 0 {
 		return nil
 	}
 
-	what := fmt.Sprintf("median latency is %s, and the slowest of %d requests took %s; the lock TTL is %s", short(l.Median), l.N, short(l.Most), f.TTL)
+	what := fmt.Sprintf("median latency is %s, and the slowest of %d requests took %s; the lock TTL is %s", formatDuration(l.Median), l.N, formatDuration(l.Max), f.TTL)
 	fix, commands := "increase the lock TTL, or investigate why Redis is slow", []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"}
 	if l.Ping > l.Median/2 {
 		fix, commands = "most of the latency comes from the network; increase the lock TTL or move closer to Redis", nil
@@ -79,18 +79,18 @@ func checkLatency(f *Facts) []Finding {
 
 	switch {
 	case l.Median >= core.RenewTimeout(f.TTL):
-		return bad(Serious, what, "renewals time out, so every lock is lost", fix, commands...)
-	case l.Median >= f.TTL/20 || l.Most >= core.RenewTimeout(f.TTL):
-		return bad(Warning, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
+		return problem(Serious, what, "renewals time out, so every lock is lost", fix, commands...)
+	case l.Median >= f.TTL/20 || l.Max >= core.RenewTimeout(f.TTL):
+		return problem(Warning, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
 	}
 
-	return fine("%s", what)
+	return pass("%s", what)
 }
 
-// longStall is the shortest stall that is worth a finding.
+// longStall is the threshold for reporting a stall.
 const longStall = 100 * time.Millisecond
 
-// checkStalls reports commands and forks during which the server answered no other client.
+// checkStalls reports slow commands and forks that blocked the server.
 func checkStalls(f *Facts) []Finding {
 	const why = "while Redis is blocked, it serves no other clients and locks can't be renewed"
 	level := func(took time.Duration) Level {
@@ -104,17 +104,17 @@ func checkStalls(f *Facts) []Finding {
 	fork := time.Duration(forked) * time.Microsecond
 	var findings []Finding
 	if s := f.Slowest; s.Took >= longStall {
-		findings = append(findings, bad(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), short(s.Took), short(s.Ago)), why,
+		findings = append(findings, problem(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), formatDuration(s.Took), formatDuration(s.Ago)), why,
 			"change the program that sends it to work incrementally (SCAN instead of KEYS, UNLINK instead of DEL)", "SLOWLOG GET 10")...)
 	}
 
 	if fork >= longStall {
-		findings = append(findings, bad(level(fork), "Redis was blocked for "+short(fork)+" the last time it forked to save its data", why,
+		findings = append(findings, problem(level(fork), "Redis was blocked for "+formatDuration(fork)+" the last time it forked to save its data", why,
 			"store less data per server, or take snapshots on a replica")...)
 	}
 
 	if findings == nil && known {
-		return fine("no command or fork has blocked the server for long")
+		return pass("no command or fork has blocked the server for long")
 	}
 
 	return findings
@@ -122,62 +122,62 @@ func checkStalls(f *Facts) []Finding {
 
 func checkConnections(f *Facts) []Finding {
 	var findings []Finding
-	most, known := f.Info.number("maxclients")
+	limit, known := f.Info.number("maxclients")
 	if !known {
-		most, known = f.setting("maxclients")
+		limit, known = f.setting("maxclients")
 	}
 
 	now, hasNow := f.Info.number("connected_clients")
-	if known && hasNow && now >= most*8/10 {
+	if known && hasNow && now >= limit*8/10 {
 		level := Warning
-		if now >= most*95/100 {
+		if now >= limit*95/100 {
 			level = Serious
 		}
 
-		findings = append(findings, bad(level, fmt.Sprintf("%d of %d connections are in use", now, most),
+		findings = append(findings, problem(level, fmt.Sprintf("%d of %d connections are in use", now, limit),
 			"at the limit, a process that needs to reconnect can't renew its locks", "find out which program holds the connections, or raise the limit",
-			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", most*2))...)
+			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", limit*2))...)
 	}
 
 	idle, hasTimeout := f.setting("timeout")
 	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= core.RenewInterval(f.TTL) {
-		findings = append(findings, bad(Warning, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
-			fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect", short(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
+		findings = append(findings, problem(Warning, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
+			fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect", formatDuration(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
 	}
 
 	if f.Advice != "" {
-		findings = append(findings, bad(Warning, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
+		findings = append(findings, problem(Warning, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
 	}
 
 	if findings == nil && (known && hasNow) {
-		return fine("%d of %d connections are in use", now, most)
+		return pass("%d of %d connections are in use", now, limit)
 	}
 
 	return findings
 }
 
-// leastBuffer is enough for the messages to one client: they are short, and a hand-off sends one.
-const leastBuffer = 64 << 10
+// minPubSubBuffer is a sufficient output buffer for one subscriber: messages are short, and a handoff sends only one.
+const minPubSubBuffer = 64 << 10
 
 func checkSubscriptions(f *Facts) []Finding {
 	var findings []Finding
 	alive, known := f.setting("tcp-keepalive")
 	if known && alive == 0 {
-		findings = append(findings, bad(Warning, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
+		findings = append(findings, problem(Warning, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
 			"a lock can be handed to a dead waiter, which delays the next waiter by up to 4 s", "", "CONFIG SET tcp-keepalive 60")...)
 	}
 
 	words := strings.Fields(f.Config["client-output-buffer-limit"]) // class, hard limit, soft limit, seconds, ...
 	for i := 0; i+3 < len(words); i += 4 {
 		hard, _ := strconv.ParseInt(words[i+1], 10, 64)
-		if words[i] == "pubsub" && hard > 0 && hard < leastBuffer {
-			findings = append(findings, bad(Warning, fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
+		if words[i] == "pubsub" && hard > 0 && hard < minPubSubBuffer {
+			findings = append(findings, problem(Warning, fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
 				"waiters then miss notifications and fall back to polling", "", `CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`)...)
 		}
 	}
 
 	if findings == nil && known {
-		return fine("Redis detects dead clients after about %d s", alive)
+		return pass("Redis detects dead clients after about %d s", alive)
 	}
 
 	return findings
@@ -189,9 +189,9 @@ func checkScripts(f *Facts) []Finding {
 	case !known:
 		return nil
 	case limit <= 0:
-		return bad(Warning, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
+		return problem(Warning, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
 			"", "CONFIG SET lua-time-limit 5000")
 	}
 
-	return fine("a runaway script can be killed after %s", time.Duration(limit)*time.Millisecond)
+	return pass("a runaway script can be killed after %s", time.Duration(limit)*time.Millisecond)
 }

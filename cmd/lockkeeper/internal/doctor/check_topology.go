@@ -15,22 +15,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
-// A SentinelView is the answer of one Sentinel about the primary.
+// A SentinelView is what one Sentinel reports about the primary.
 type SentinelView struct {
 	Address   string
-	Err       error  // the Sentinel is silent, or refuses
+	Err       error  // set if the Sentinel is unresponsive or rejects the query
 	Primary   string // address
 	Others    int    // number of other Sentinels that it knows
-	Quorum    int    // number of Sentinels that have to agree that the primary is gone
+	Quorum    int    // number of Sentinels that must agree that the primary is down
 	DownAfter time.Duration
-	NoQuorum  error // why there can be no failover now, or nil
+	NoQuorum  error // why a failover is currently impossible, or nil
 
-	HidesReplicas bool // the user lacks a right that lockkeeper.Config.Sentinel needs
+	HidesReplicas bool // the user lacks a permission that lockkeeper.Config.Sentinel requires
 
 	Watched replication.View // the primary and its replicas
 }
 
-// primaryOf returns the address of the primary from the first Sentinel that answers, or "".
+// primaryOf returns the primary's address according to the first Sentinel that responded, or "".
 func primaryOf(views []SentinelView) string {
 	for _, v := range views {
 		if v.Err == nil {
@@ -41,51 +41,51 @@ func primaryOf(views []SentinelView) string {
 	return ""
 }
 
-// checkTopology names the topology, and what a failover can lose.
+// checkTopology reports the topology and what a failover can lose.
 func checkTopology(f *Facts) []Finding {
 	const why = "replication is asynchronous, so after a failover a second process can acquire a lock that is still held. The first " +
 		"holder detects the loss at its next renewal, within a third of the TTL. Until then, only a fencing token check stops its writes"
 	const fix = checkTheFence + ", or use a service that preserves all writes during a failover"
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
-	if !f.Info.tellsReplicas() {
+	if !f.Info.listsReplicas() {
 		replicas = "an unknown number of replicas"
 	}
 
 	switch f.Topology {
 	case cli.Sentinel:
 		planned := "a planned failover keeps all locks, because the lockkeeper binary and Go programs that set Config.Sentinel wait for replication. "
-		if len(f.missingFailoverRights()) > 0 {
+		if len(f.missingFailoverPermissions()) > 0 {
 			planned = "a planned failover can lose locks until you resolve the findings of the failover check. "
 		}
 
-		return bad(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
+		return problem(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
 			planned+"After a crash, a replica that never received a lock can still be "+
 				"promoted, and only a fencing token check stops the first holder's writes", fix)
 	case cli.Cluster:
-		return bad(Note, "Redis Cluster: each lock is stored on one primary", why, fix)
+		return problem(Note, "Redis Cluster: each lock is stored on one primary", why, fix)
 	}
 
 	if f.Info["role"] == "" {
 		return nil
 	}
 
-	return fine("single server with %s", replicas)
+	return pass("single server with %s", replicas)
 }
 
 func withoutReplica(primary string) []Finding {
-	return bad(Warning, primary+" has no replica", "if it fails, its locks can't be acquired or renewed until it recovers", "add a replica")
+	return problem(Warning, primary+" has no replica", "if it fails, its locks can't be acquired or renewed until it recovers", "add a replica")
 }
 
-// How long a silent primary can stay unnoticed, as a multiple of the setting (down-after-milliseconds or
-// cluster-node-timeout).
+// The longest time to detect an unresponsive primary, as a multiple of the configured timeout (down-after-milliseconds
+// or cluster-node-timeout).
 const (
-	sentinelDetectionFactor = 2   // a Sentinel pings once per setting, and at least once a second
-	clusterDetectionFactor  = 1.5 // a node pings another one after half the setting, and waits a whole one for the answer
+	sentinelDetectionFactor = 2   // a Sentinel pings once per timeout, and at least once a second
+	clusterDetectionFactor  = 1.5 // a node pings after half the timeout, then waits a full timeout for the reply
 )
 
 const (
-	electionTime = 1800 * time.Millisecond // until clients have found the new primary
-	timeoutStep  = 500 * time.Millisecond  // also the shortest advised setting: a busy server can be silent for a while
+	electionTime = 1800 * time.Millisecond // from detection until clients find the new primary
+	timeoutStep  = 500 * time.Millisecond  // also the lowest recommended timeout, since a busy server can stall briefly
 )
 
 // failoverTime returns the longest time without a primary. detectionFactor is one of the factors above.
@@ -93,20 +93,20 @@ func failoverTime(detectionFactor float64, timeout time.Duration) time.Duration 
 	return time.Duration(float64(timeout)*detectionFactor) + electionTime
 }
 
-// renewalTime returns how long a renewal can take before lockkeeper run gives up the lock. The previous
-// renewal was a third of the TTL earlier, and the last third is for ending the command.
+// renewalTime returns how long a renewal can take before lockkeeper run gives up the lock. The first third of the TTL
+// passes before the renewal starts, and the last third is reserved for stopping the command.
 func (f *Facts) renewalTime() time.Duration { return core.RenewInterval(f.TTL) }
 
-// isSlow reports whether leases can end before a failover is over.
-func (f *Facts) isSlow(detectionFactor float64, timeout time.Duration) bool {
+// isFailoverSlow reports whether leases can expire before a failover completes.
+func (f *Facts) isFailoverSlow(detectionFactor float64, timeout time.Duration) bool {
 	return failoverTime(detectionFactor, timeout) > f.renewalTime()
 }
 
-// slowFailover returns the finding for a slow failover. command changes the setting; its last word, the
-// value in milliseconds, is missing.
+// slowFailover returns the finding for a slow failover. It appends the recommended timeout, in milliseconds, to
+// command.
 func (f *Facts) slowFailover(detectionFactor float64, timeout time.Duration, command string) []Finding {
 	what := fmt.Sprintf("a failover can take %s, but a lock with a TTL of %s may have only %s left to be renewed",
-		short(failoverTime(detectionFactor, timeout)), f.TTL, short(f.renewalTime()))
+		formatDuration(failoverTime(detectionFactor, timeout)), f.TTL, formatDuration(f.renewalTime()))
 	const why = "locks can't be acquired or renewed during a failover, so holders lose them"
 	fix := "lower this timeout on every Sentinel or cluster node, or increase the lock TTL"
 	best := time.Duration(float64(f.renewalTime()-electionTime) / detectionFactor).Truncate(timeoutStep)
@@ -116,25 +116,25 @@ func (f *Facts) slowFailover(detectionFactor float64, timeout time.Duration, com
 	}
 
 	if timeout <= best {
-		return bad(Warning, what, why, fix)
+		return problem(Warning, what, why, fix)
 	}
 
-	return bad(Warning, what, why, fix, fmt.Sprint(command, " ", best.Milliseconds()))
+	return problem(Warning, what, why, fix, fmt.Sprint(command, " ", best.Milliseconds()))
 }
 
-// checkSentinels checks whether the Sentinels can make a failover, and how soon.
+// checkSentinels checks whether the Sentinels can perform a failover, and how quickly.
 func checkSentinels(f *Facts) []Finding {
 	var findings []Finding
-	add := func(what, why, fix string) { findings = append(findings, bad(Warning, what, why, fix)...) }
+	add := func(what, why, fix string) { findings = append(findings, problem(Warning, what, why, fix)...) }
 	var slowest SentinelView
-	var noQuorum []string // addresses of Sentinels that see too few others
+	var noQuorum []string // addresses of Sentinels that can't reach a quorum
 	var reason error
-	answers, others := 0, 0
+	responses, others := 0, 0
 	for _, v := range f.Sentinels {
 		var refusal redis.Error
 		switch {
 		case errors.As(v.Err, &refusal):
-			findings = append(findings, bad(Note, fmt.Sprintf("the Sentinel at %s rejected a query about the primary: %s", v.Address, refusal), "doctor can't check whether a failover is possible",
+			findings = append(findings, problem(Note, fmt.Sprintf("the Sentinel at %s rejected a query about the primary: %s", v.Address, refusal), "doctor can't check whether a failover is possible",
 				"use a Sentinel user with these permissions", f.grantAtSentinels("+sentinel|master +sentinel|ckquorum"))...)
 			continue
 		case v.Err != nil:
@@ -150,7 +150,7 @@ func checkSentinels(f *Facts) []Finding {
 			add(fmt.Sprintf("the primary is monitored by only %s", plural(int64(v.Others+1), "Sentinel", "Sentinels")), "if one Sentinel fails, too few remain to perform a failover", "run three Sentinels on hosts that fail independently")
 		}
 
-		answers, others = answers+1, max(others, v.Others)
+		responses, others = responses+1, max(others, v.Others)
 		if v.DownAfter > slowest.DownAfter {
 			slowest = v
 		}
@@ -158,35 +158,36 @@ func checkSentinels(f *Facts) []Finding {
 
 	if reason != nil {
 		fix := "start the missing Sentinels"
-		if answers == len(f.Sentinels) && answers > others {
+		if responses == len(f.Sentinels) && responses > others {
 			fix = "the Sentinels can't reach each other; check sentinel-pass and the network between them"
 		}
 
 		add(fmt.Sprintf("failover is not possible: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, locks can't be acquired or renewed until it recovers", fix)
 	}
 
-	if unlinked := f.findUnlinkedReplicas(); len(unlinked) > 0 {
+	if unlinked := f.findDisconnectedReplicas(); len(unlinked) > 0 {
 		findings = append(findings, unlinked...)
-	} else if f.Info.tellsReplicas() && len(f.Replicas) == 0 {
+	} else if f.Info.listsReplicas() && len(f.Replicas) == 0 {
 		findings = append(findings, withoutReplica("the primary")...)
 	}
 
-	if answers > 0 && f.isSlow(sentinelDetectionFactor, slowest.DownAfter) {
+	if responses > 0 && f.isFailoverSlow(sentinelDetectionFactor, slowest.DownAfter) {
 		findings = append(findings, f.slowFailover(sentinelDetectionFactor, slowest.DownAfter, "SENTINEL SET "+f.Primary+" down-after-milliseconds")...)
 	}
 
 	if findings == nil {
-		return fine("%s can perform a failover", plural(int64(others+1), "Sentinel", "Sentinels"))
+		return pass("%s can perform a failover", plural(int64(others+1), "Sentinel", "Sentinels"))
 	}
 
 	return findings
 }
 
-// findUnlinkedReplicas names the replicas for which a grant would still wait when all connected ones have it.
-func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
+// findDisconnectedReplicas reports replicas that an acquisition would still wait for after all connected ones
+// acknowledge it.
+func (f *Facts) findDisconnectedReplicas() (findings []Finding) {
 	primary := replication.Primary{RunID: f.Info["run_id"]}
 	for _, r := range f.Replicas {
-		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // package replication has no brackets around IPv6
+		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // package replication omits IPv6 brackets
 		primary.Replicas = append(primary.Replicas, replication.Replica{Addr: addr, Online: r.State == "online", HasWrite: r.State == "online"})
 	}
 
@@ -195,12 +196,12 @@ func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
 		views = append(views, v.Watched)
 	}
 
-	if f.Info["role"] != "master" || !f.Info.tellsReplicas() || views.Replace(primary) {
+	if f.Info["role"] != "master" || !f.Info.listsReplicas() || views.Replace(primary) {
 		return nil
 	}
 
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(views.Lacking(primary, false)))) {
-		findings = append(findings, bad(Serious, "the replica at "+addr+" is disconnected from the primary, but the Sentinels could still promote it",
+		findings = append(findings, problem(Serious, "the replica at "+addr+" is disconnected from the primary, but the Sentinels could still promote it",
 			"lock acquisitions and renewals wait for this replica, so all work that needs a lock stops",
 			"restore replication (the replica's log shows the cause), or set replica-priority 0 on the replica")...)
 	}

@@ -16,7 +16,7 @@ func checkVersion(f *Facts) []Finding {
 		return findings
 	}
 
-	return fine("%s", f.Info.product())
+	return pass("%s", f.Info.product())
 }
 
 func (f *Facts) redisVersion() []Finding {
@@ -24,9 +24,9 @@ func (f *Facts) redisVersion() []Finding {
 	switch major := f.Info.major(); {
 	case major == 0: // the server hides its version
 	case major < 6:
-		return bad(Serious, f.Info.product()+" is too old", "Lockkeeper's scripts require version 6.0 or newer", "upgrade the server")
+		return problem(Serious, f.Info.product()+" is too old", "Lockkeeper's scripts require version 6.0 or newer", "upgrade the server")
 	case name != "Redis" && name != "Valkey":
-		return bad(Warning, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
+		return problem(Warning, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
 			"its scripting, ACLs and key expiration may differ in ways that affect locks", "use Redis or Valkey")
 	}
 
@@ -38,15 +38,15 @@ func (f *Facts) streamSupport() []Finding {
 		return nil
 	}
 
-	return bad(Serious, "Redis is too old to consume streams with take: "+f.UnsupportedStreams.String(),
+	return problem(Serious, "Redis is too old to consume streams with take: "+f.UnsupportedStreams.String(),
 		"workers pause these mappings, and their entries stay in Redis", "upgrade to Redis 6.2 or newer")
 }
 
 // findUnsupportedStreams returns the key patterns of the mappings that consume streams, if Redis rejects the exclusive
 // ranges that they need. It tries one, because proxies and managed services can hide or misreport their version.
 // Any other error, such as a missing permission, says nothing about the version.
-func findUnsupportedStreams(ctx context.Context, conn lockkeeper.Conn, prefix string, mappings []flush.Mapping) Some {
-	var streams Some
+func findUnsupportedStreams(ctx context.Context, conn lockkeeper.Conn, prefix string, mappings []flush.Mapping) Sample {
+	var streams Sample
 	for _, m := range mappings {
 		if m.Take && m.Source == flush.Streams {
 			streams.add(m.Keys)
@@ -54,16 +54,16 @@ func findUnsupportedStreams(ctx context.Context, conn lockkeeper.Conn, prefix st
 	}
 
 	if streams.N == 0 {
-		return Some{}
+		return Sample{}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, askMost)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
 	// Redis parses the range even though the key doesn't exist.
 	_, err := conn.Eval(ctx, "return redis.call('XRANGE', KEYS[1], '(0-0', '+')", []string{prefix + trialName()}, nil)
 	if !strings.Contains(script.ErrorText(err), "Invalid stream ID") {
-		return Some{}
+		return Sample{}
 	}
 
 	return streams
@@ -76,7 +76,7 @@ type execer interface {
 
 // findUnlockableTables returns the MySQL tables of insert mappings whose rows the user may read, but not share-lock.
 // Before 8.0.22, the SELECT privilege isn't enough for that.
-func findUnlockableTables(ctx context.Context, db execer, mappings []flush.Mapping) (tables Some) {
+func findUnlockableTables(ctx context.Context, db execer, mappings []flush.Mapping) (tables Sample) {
 	descriptions, _ := flush.Describe(mappings) // the config file has already been validated
 	for i, description := range descriptions {
 		m := &mappings[i]

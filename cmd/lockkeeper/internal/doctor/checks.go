@@ -13,19 +13,19 @@ import (
 // sentinelCheck is the only check that applies to a Sentinel.
 const sentinelCheck = "sentinel"
 
-// checks lists all checks. Findings of the same level appear in this order. Most functions are in
-// the files check_*.go, and look.go reads the facts and settings that they need. A check returns
-// nothing if it lacks its facts, or if it does not apply to the server.
+// checks lists all checks, in the order in which findings of the same level are reported. Most are defined in
+// check_*.go, and inspect.go collects their facts. A check returns nothing if its facts are unknown or it doesn't apply
+// to the server.
 var checks = []struct {
-	id    string
-	judge func(*Facts) []Finding
+	id  string
+	run func(*Facts) []Finding
 }{
 	{"topology", checkTopology},
 	{sentinelCheck, checkSentinel},
 	{"role", checkRole},
 	{"cluster", checkCluster},
 	{"version", checkVersion},
-	{"rights", checkRights},
+	{"rights", checkPermissions},
 	{"lock", checkLock},
 	{"eviction", checkEviction},
 	{"memory", checkMemory},
@@ -57,31 +57,31 @@ func checkCrontab(f *Facts) []Finding {
 		return nil
 	}
 
-	return bad(Warning, "cron also runs this crontab's commands, from "+f.CronFile,
+	return problem(Warning, "cron also runs this crontab's commands, from "+f.CronFile,
 		"cron does not use locks, so each job runs an extra time on every host where cron is active",
 		"remove the entries from cron; for instructions, run lockkeeper schedule check with the same flags")
 }
 
-// setting returns a setting as a number, or false if it is unknown or no whole number.
+// setting returns an integer setting, or false if it is unknown or not an integer.
 func (f *Facts) setting(name string) (int64, bool) {
 	n, err := strconv.ParseInt(f.Config[name], 10, 64)
 	return n, err == nil
 }
 
-// forServer leaves out the rights that the server does not know.
+// forServer removes the permissions that the server doesn't support.
 func (f *Facts) forServer(use rights.Requirements) rights.Requirements {
-	if f.NoChannelRights {
+	if f.NoChannelACLs {
 		use.Channels = nil
 	}
 
 	return use
 }
 
-// rule returns the command that makes a user with the rights that Lockkeeper needs.
-func (f *Facts) rule() string { return f.forServer(f.Use.And(f.Follow.Use)).Rule("locks") }
+// aclRule returns the command that creates a user with the permissions that Lockkeeper needs.
+func (f *Facts) aclRule() string { return f.forServer(f.Required.And(f.Follow.Required)).Rule("locks") }
 
-// harm returns the harm to locks and, if the server has a flush, the harm to its changes too.
-func (f *Facts) harm(locks, flush string) string {
+// consequences returns a problem's effect on locks, followed by its effect on the flush job if there is one.
+func (f *Facts) consequences(locks, flush string) string {
 	if f.Flush {
 		return locks + "; " + flush
 	}
@@ -89,8 +89,8 @@ func (f *Facts) harm(locks, flush string) string {
 	return locks
 }
 
-// short returns a duration rounded to three digits, or in whole days if it is long.
-func short(d time.Duration) string {
+// formatDuration rounds d to three significant digits, or to whole days from 48 hours up.
+func formatDuration(d time.Duration) string {
 	if d >= 48*time.Hour {
 		return strconv.Itoa(int(d/(24*time.Hour))) + " days"
 	}
@@ -103,7 +103,7 @@ func short(d time.Duration) string {
 	return d.Round(unit).String()
 }
 
-func size(n int64) string {
+func formatBytes(n int64) string {
 	for _, unit := range []struct {
 		name  string
 		bytes int64
@@ -124,8 +124,8 @@ func plural(n int64, one, many string) string {
 	return strconv.FormatInt(n, 10) + " " + many
 }
 
-// String returns the known names, and the number of the others.
-func (s Some) String() string {
+// String lists the sampled names and counts the rest.
+func (s Sample) String() string {
 	quoted := make([]string, len(s.Names))
 	for i, name := range s.Names {
 		quoted[i] = strconv.Quote(name)
@@ -139,13 +139,13 @@ func (s Some) String() string {
 	return text
 }
 
-// findOnAll returns the findings of a check on all servers. A finding that does not apply to all of them
-// begins with the addresses.
-func findOnAll(judge func(*Facts) []Finding, all []*Facts) []Finding {
+// runOnAll runs a check on every server and merges the findings. Those that apply to only some servers are prefixed
+// with their addresses.
+func runOnAll(check func(*Facts) []Finding, all []*Facts) []Finding {
 	var found []Finding
 	where := make(map[string][]string) // addresses, by finding
 	for _, f := range all {
-		for _, one := range judge(f) {
+		for _, one := range check(f) {
 			text := fmt.Sprint(one)
 			if where[text] == nil {
 				found = append(found, one)
@@ -159,16 +159,16 @@ func findOnAll(judge func(*Facts) []Finding, all []*Facts) []Finding {
 		return found
 	}
 
-	faults := slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return f.Level == OK })
-	if len(faults) == 0 {
+	problems := slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return f.Level == OK })
+	if len(problems) == 0 {
 		return found[:min(len(found), 1)]
 	}
 
-	for i := range faults {
-		if at := where[fmt.Sprint(faults[i])]; len(at) < len(all) {
-			faults[i].What = strings.Join(at, ", ") + ": " + faults[i].What
+	for i := range problems {
+		if at := where[fmt.Sprint(problems[i])]; len(at) < len(all) {
+			problems[i].What = strings.Join(at, ", ") + ": " + problems[i].What
 		}
 	}
 
-	return faults
+	return problems
 }

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// latency measures how long scripts and pings take, and the difference between the clocks.
-func (p *Patient) latency(ctx context.Context, f *Facts) error {
+// latency measures the round-trip time of scripts and pings, and the server's clock offset.
+func (p *Target) latency(ctx context.Context, f *Facts) error {
 	var took []time.Duration
-	f.Clock, took = compare(ctx, 50, func(ctx context.Context) (time.Time, error) {
+	f.Clock, took = measureClock(ctx, 50, func(ctx context.Context) (time.Time, error) {
 		reply, err := p.Node.Eval(ctx, "return redis.call('TIME')", p.scriptKeys, nil)
 		if err != nil {
 			return time.Time{}, err
@@ -20,16 +20,16 @@ func (p *Patient) latency(ctx context.Context, f *Facts) error {
 		return readTime(reply)
 	})
 	if len(took) > 0 {
-		f.Latency = Latency{N: len(took), Median: median(took), Most: slices.Max(took), Ping: p.ping(ctx)}
+		f.Latency = Latency{N: len(took), Median: median(took), Max: slices.Max(took), Ping: p.ping(ctx)}
 	}
 
 	return nil
 }
 
-// ping returns the median time of a ping, or 0 if it fails.
-func (p *Patient) ping(ctx context.Context) time.Duration {
+// ping returns the median round-trip time of PING, or 0 on error.
+func (p *Target) ping(ctx context.Context) time.Duration {
 	var took []time.Duration
-	for begun := time.Now(); len(took) < 20 && time.Since(begun) < compareMost/2; {
+	for begun := time.Now(); len(took) < 20 && time.Since(begun) < maxSampleTime/2; {
 		sent := time.Now()
 		if err := p.Redis.Ping(ctx).Err(); err != nil {
 			return 0
@@ -41,7 +41,7 @@ func (p *Patient) ping(ctx context.Context) time.Duration {
 	return median(took)
 }
 
-// median needs at least one time.
+// median returns the median of a non-empty slice.
 func median(of []time.Duration) time.Duration { return slices.Sorted(slices.Values(of))[len(of)/2] }
 
 // readTime parses the reply of TIME: seconds and microseconds.
@@ -57,24 +57,22 @@ func readTime(reply any) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("doctor: unexpected reply to TIME: %v", reply)
 }
 
-// compare asks a server for its time repeatedly. It returns the difference between the server's clock
-// and this machine's, and how long each answer took, without the first, which had to wait for a
-// connection.
+// measureClock samples a server's time. It returns the offset from this host's clock, and the round-trip time of every
+// request but the first, which includes connecting.
 //
-// The server reads its clock after compare has sent a request and before compare gets the answer. So
-// each answer gives a lower and an upper bound of the difference. If they contradict each other, a
-// clock was set meanwhile. Go's monotonic clock measures the time since the first request.
-func compare(ctx context.Context, times int, ask func(context.Context) (time.Time, error)) (Clock, []time.Duration) {
+// The server reads its clock between the request and the reply, so each sample gives a lower and an upper bound on the
+// offset. Contradictory bounds mean that a clock jumped. Elapsed time is measured with Go's monotonic clock.
+func measureClock(ctx context.Context, samples int, serverTime func(context.Context) (time.Time, error)) (Clock, []time.Duration) {
 	var b bounds
 	var took []time.Duration
 	begun := time.Now()
-	for i := range times + 1 {
+	for i := range samples + 1 {
 		sent := time.Since(begun)
-		if i > 3 && sent > compareMost {
+		if i > 3 && sent > maxSampleTime {
 			break
 		}
 
-		server, err := ask(ctx)
+		server, err := serverTime(ctx)
 		got := time.Since(begun)
 		if err != nil {
 			break
@@ -89,13 +87,13 @@ func compare(ctx context.Context, times int, ask func(context.Context) (time.Tim
 	return b.clock(), took
 }
 
-// bounds are the limits of the difference between two clocks.
+// bounds is an interval that contains the offset between two clocks.
 type bounds struct {
 	known     bool
 	low, high time.Duration
 }
 
-// add narrows the bounds: the difference is also between low and high.
+// add intersects the bounds with the interval from low to high.
 func (b *bounds) add(low, high time.Duration) {
 	high += time.Microsecond // TIME rounds down to microseconds
 	if !b.known {
@@ -106,21 +104,21 @@ func (b *bounds) add(low, high time.Duration) {
 	b.low, b.high = max(b.low, low), min(b.high, high)
 }
 
-// leastStep is more than two clocks drift apart during the comparison, so one of them was set.
-const leastStep = 20 * time.Millisecond
+// minClockStep is the threshold for reporting a clock jump. Drift during a measurement is smaller than this.
+const minClockStep = 20 * time.Millisecond
 
 func (b *bounds) clock() Clock {
 	c := Clock{Known: b.known, Ahead: b.low + (b.high-b.low)/2, Error: (b.high - b.low).Abs() / 2}
-	if step := b.low - b.high; step > leastStep {
+	if step := b.low - b.high; step > minClockStep {
 		c.Stepped = step
 	}
 
 	return c
 }
 
-// sure returns by how much a clock is ahead at least. It is negative if the clock is behind, and 0 if
-// the clock may be right.
-func (c Clock) sure() time.Duration {
+// minOffset returns the offset closest to zero within the measurement error. It is negative if the clock is behind, and
+// 0 if the clocks may agree.
+func (c Clock) minOffset() time.Duration {
 	switch {
 	case c.Ahead > c.Error:
 		return c.Ahead - c.Error
@@ -131,7 +129,7 @@ func (c Clock) sure() time.Duration {
 	return 0
 }
 
-// against returns the difference from another clock.
-func (c Clock) against(other Clock) Clock {
+// relativeTo returns the offset of c from another server's clock.
+func (c Clock) relativeTo(other Clock) Clock {
 	return Clock{Known: c.Known && other.Known, Ahead: c.Ahead - other.Ahead, Error: c.Error + other.Error}
 }

@@ -23,14 +23,14 @@ import (
 
 type doctorFlags struct {
 	ttl      time.Duration
-	hasFile  bool // ttl is that of a file or a crontab, unless --ttl is given
+	hasFile  bool // a config file or crontab determines ttl, unless --ttl is set
 	schedule bool
 	json     bool
 
-	cronFile string // from which cron runs the commands of the crontab too
+	cronFile string // see Facts.CronFile
 }
 
-// Command returns the command doctor.
+// Command returns the doctor command.
 func Command(a *cli.App) *cobra.Command {
 	var f doctorFlags
 	c := &cobra.Command{
@@ -65,7 +65,7 @@ Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis i
 }
 
 func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
-	j, err := doctorFile(a, c, f)
+	j, err := loadConfig(a, c, f)
 	if err != nil {
 		return err
 	}
@@ -80,18 +80,18 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 	}
 	defer s.Close()
 
-	conn := &tidyConn{Conn: s.Conn}
-	defer conn.deleteNameKeys(c.Context())
+	conn := &cleanupConn{Conn: s.Conn}
+	defer conn.deleteMarkerKeys(c.Context())
 
-	patient := Patient{
-		Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
+	target := Target{
+		Prefix: a.Prefix, TTL: f.ttl, Required: requiredPermissions(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
 		HasFile: f.hasFile, Conn: conn,
 	}
 	if j != nil {
-		patient.Takes = len(j.NamesWithTake("")) > 0
+		target.Takes = len(j.NamesWithTake("")) > 0
 	}
 
-	facts, err := lookAtAll(c.Context(), s, patient)
+	facts, err := inspectAll(c.Context(), s, target)
 	if err == nil {
 		addCommonFacts(c.Context(), a, s, conn, j, f, facts)
 	}
@@ -103,19 +103,19 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return s.Explain(err)
 	}
 
-	return printReport(a, Judge(facts...), f.json)
+	return printReport(a, Diagnose(facts...), f.json)
 }
 
-// addCommonFacts makes the trials, and looks at the database. All servers get the results, since otherwise a finding
-// would name one of them.
+// addCommonFacts runs the trials and inspects the database. It copies the trial results to every server's facts, so
+// that findings aren't attributed to a single server.
 func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
 	var trials Trials
 	var follow Follow
-	var unsupportedStreams Some
+	var unsupportedStreams Sample
 	if first := facts[0]; !first.Info.isSentinel() && first.canDelete() {
-		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.tellsReplicas()
+		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.listsReplicas()
 		trials = tryLocks(ctx, conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
-		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsClusterNode(ctx, a.Prefix)
+		first.HasAllKeys = trials.Lock.succeeded() && !s.IsClusterNode(ctx, a.Prefix)
 	}
 
 	if j != nil {
@@ -123,7 +123,7 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 		cfg.Prefix = a.KeyPrefix()
 		follow = tryFollow(ctx, conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
 		unsupportedStreams = findUnsupportedStreams(ctx, conn, a.Prefix, j.Mappings)
-		facts[0].Database = lookAtDatabase(ctx, a, j, conn)
+		facts[0].Database = inspectDatabase(ctx, a, j, conn)
 	}
 
 	for _, server := range facts {
@@ -137,9 +137,9 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 	}
 }
 
-// doctorFile reads the file of -f or --crontab, if there is one, and sets the flags that follow from it. It
-// returns the definition of a flush, and nil for a schedule, which has no database to check.
-func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Definition, error) {
+// loadConfig reads the file given by -f or --crontab, if any, and sets the flags that it implies. It returns the flush
+// job's definition, or nil for a schedule, which has no database to check.
+func loadConfig(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Definition, error) {
 	if crontab, err := schedulecmd.LoadCrontab(a, c); crontab != nil || err != nil {
 		f.schedule, f.hasFile = true, true
 		if err == nil {
@@ -186,40 +186,39 @@ func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 	return j, nil
 }
 
-// use returns the rights that the user of Redis needs.
-func use(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) rights.Requirements {
-	use := rights.Locks(a.Prefix)
+// requiredPermissions returns the permissions that the Redis user needs.
+func requiredPermissions(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) rights.Requirements {
+	required := rights.Locks(a.Prefix)
 	if s.Options().DB != 0 {
-		use.Commands = append(use.Commands, "select")
+		required.Commands = append(required.Commands, "select")
 	}
 
 	if s.Topology() == cli.Cluster {
-		use.Commands = append(use.Commands, "cluster|slots", "asking")
+		required.Commands = append(required.Commands, "cluster|slots", "asking")
 	}
 
 	if j != nil {
-		use = use.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Requirements{Commands: flush.FurtherCommands(j.Mappings)})
+		required = required.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Requirements{Commands: flush.FurtherCommands(j.Mappings)})
 		if len(j.NamesWithTake("")) > 0 && s.Topology() == cli.Cluster {
-			use = use.And(rights.TakeOnCluster(a.Prefix))
+			required = required.And(rights.TakeOnCluster(a.Prefix))
 		}
 
 		if slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Changed != "" }) && s.Topology() == cli.Cluster {
-			use = use.And(rights.ChangedOnCluster(a.Prefix))
+			required = required.And(rights.ChangedOnCluster(a.Prefix))
 		}
 	}
 
 	if schedule {
-		use = use.And(rights.Schedule())
+		required = required.And(rights.Schedule())
 	}
 
-	return use
+	return required
 }
 
-// keyPart matches a placeholder in the keys of a mapping, such as {id}, or a doubled brace, which
-// stands for a single one.
+// keyPart matches a placeholder such as {id}, or an escaped (doubled) brace, in a mapping's key pattern.
 var keyPart = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}`)
 
-// dataKeys returns the keys of mappings as patterns for an ACL.
+// dataKeys returns ACL patterns that match the mappings' Redis keys.
 func dataKeys(mappings []flush.Mapping) []string {
 	patterns := make([]string, len(mappings))
 	for i := range mappings {
@@ -258,8 +257,8 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 	return err
 }
 
-// lookAtDatabase returns the facts about the database of a flush.
-func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn) *Database {
+// inspectDatabase collects the facts about a flush job's database.
+func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn) *Database {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 
@@ -268,26 +267,26 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, co
 		d.AcceptEmpty = j.Command("resume --accept-empty")
 	}
 
-	if d.Open = j.CheckFile(); d.Open != nil {
+	if d.OpenErr = j.CheckFile(); d.OpenErr != nil {
 		return d
 	}
 
 	sink, err := j.Open(ctx)
 	if err != nil {
-		d.Open = err
+		d.OpenErr = err
 		return d
 	}
 	defer sink.Close()
 
 	d.Version, d.User, d.Settings = j.Target.Version(ctx, sink.DB), j.Target.User(), j.Target.ReadSettings(ctx, sink.DB)
-	if d.Fence = sink.SQL.Check(ctx); d.Fence == nil {
-		d.Tables = sink.CheckMappings(ctx)
-		d.Other = otherDatabase(ctx, a, j, conn, sink)
+	if d.FenceErr = sink.SQL.Check(ctx); d.FenceErr == nil {
+		d.TablesErr = sink.CheckMappings(ctx)
+		d.Previous = previousDatabase(ctx, a, j, conn, sink)
 		cfg := j.Flush()
 		cfg.Prefix = a.KeyPrefix()
 		cfg.Logger = slog.New(slog.DiscardHandler)
 		if engine, err := flush.New(conn, sink, cfg); err == nil {
-			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // the check "rights" reports a missing right
+			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // checkPermissions reports missing permissions
 			if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
 				d.AcceptRestored = j.Command("resume --accept-restored")
 			}
@@ -301,14 +300,14 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, co
 	return d
 }
 
-// otherDatabase returns the identity of the database that the job was flushed into before, if
-// that is another one.
-func otherDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn, sink *flushfile.Sink) string {
+// previousDatabase returns the identity of the database that the job previously wrote to, or "" if it is unknown or the
+// same as the sink's.
+func previousDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn, sink *flushfile.Sink) string {
 	reply, err := conn.Eval(ctx, "return redis.call('HGET', KEYS[1], 'database')", []string{flush.KeysOf(a.KeyPrefix(), j.Job).Control}, nil)
 	known, _ := reply.(string)
-	known, _, _ = strings.Cut(known, " (") // a remark keeps released versions from a job with newer settings
+	known, _, _ = strings.Cut(known, " (") // strip the suffix that stops older versions from running a job with newer settings
 	if err != nil || known == "" {
-		return "" // the check "rights" reports a missing right
+		return "" // checkPermissions reports missing permissions
 	}
 
 	if ours, err := sink.Identity(ctx); err != nil || ours == known {

@@ -3,11 +3,11 @@ package doctor
 import "fmt"
 
 const (
-	counterBytes = 115       // memory of a fence counter, without its name
-	manyCounters = 100 << 20 // bytes of all counters that are worth a note
+	counterBytes = 115       // memory used by a fencing token counter, excluding its key name
+	manyCounters = 100 << 20 // total bytes at which the counters are reported
 )
 
-// Counters is the number of fence counters, and about how much memory they use.
+// Counters holds the number of fencing token counters and their estimated memory usage.
 type Counters struct{ N, Bytes int64 }
 
 func (c *Counters) add(key string) {
@@ -15,7 +15,7 @@ func (c *Counters) add(key string) {
 	c.Bytes += counterBytes + int64(len(key))
 }
 
-// counters estimates the fence counters of the whole server from the keys that SCAN has returned.
+// counters extrapolates the counters among the scanned keys to the whole server.
 func (k *Keys) counters() Counters {
 	if k.Seen == 0 || k.Seen >= k.Total {
 		return k.Counters
@@ -26,15 +26,15 @@ func (k *Keys) counters() Counters {
 }
 
 func (c Counters) String() string {
-	return fmt.Sprintf("%s (about %s)", plural(c.N, "fencing token counter", "fencing token counters"), size(c.Bytes))
+	return fmt.Sprintf("%s (about %s)", plural(c.N, "fencing token counter", "fencing token counters"), formatBytes(c.Bytes))
 }
 
-// check reports counters that use much memory.
+// check reports counters that use a lot of memory.
 func (c Counters) check() []Finding {
 	if c.Bytes < manyCounters {
 		return nil
 	}
 
-	return bad(Note, "Redis has "+c.String(), "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
+	return problem(Note, "Redis has "+c.String(), "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
 		"lower Config.FenceTTL to a few minutes (--fence-ttl 5m), or use fewer lock names")
 }

@@ -1,12 +1,11 @@
-// Package doctor looks for problems of a Redis server, and of the database of a flush, that would
-// harm users of Lockkeeper.
+// Package doctor diagnoses problems with a Redis server, or a flush job's database, that would affect Lockkeeper.
 //
-//	facts, err := doctor.Look(ctx, doctor.Patient{Redis: rdb, Conn: conn, TTL: ttl})
-//	report := doctor.Judge(facts)
+//	facts, err := doctor.Inspect(ctx, doctor.Target{Redis: rdb, Conn: conn, TTL: ttl})
+//	report := doctor.Diagnose(facts)
 //
-// Look reads all facts once and judges nothing. The command adds the trials of a real lock and of follow. Judge does no I/O: each check is a function from
-// the facts to findings. A fact that could not be read has its zero value. A check that lacks its
-// facts returns no finding, so it neither complains nor says that all is well.
+// Inspect collects facts without evaluating them, and the command adds the results of testing a real lock and change
+// capture. Diagnose does no I/O: each check is a function from facts to findings. A fact that couldn't be read has its
+// zero value, and checks that depend on it report neither a problem nor success.
 //
-// docs/operations/redis.md#doctor lists the checks, and a test compares the list.
+// The checks are listed in docs/operations/redis.md#doctor, which a test keeps in sync.
 package doctor

@@ -11,105 +11,104 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Facts describe one server, its surroundings, and how Lockkeeper will use it. An unknown fact has its
-// zero value.
+// Facts describe one server, its environment, and how Lockkeeper will use it. Unknown facts have their zero value.
 type Facts struct {
-	Address string // as the report shows it; of a cluster, several
-	Server  string // the address of this server
-	At      time.Time
-	TTL     time.Duration       // of the locks
-	Flush   bool                // the server has the changes of a flush
-	Takes   bool                // the flush has mappings with take
-	Use     rights.Requirements // the rights that the Redis user needs
-	User    string              // of Redis
-	Follow  Follow
-	Trials  Trials
-	Unseen  []string // see flushstate.Server.Unseen
+	Address  string // as shown in the report; several addresses for a cluster
+	Server   string // the address of this server
+	At       time.Time
+	TTL      time.Duration       // lock TTL
+	Flush    bool                // a flush job uses the server
+	Takes    bool                // the flush job has take mappings
+	Required rights.Requirements // permissions that the Redis user needs
+	User     string              // Redis user name
+	Follow   Follow
+	Trials   Trials
+	Unseen   []string // see flushstate.Server.Unseen
 
 	DB             int // Redis database number
 	CommandBuilder text.CommandBuilder
 	FlushOrigin    monitor.Origin // formats commands for the flush job
 
-	WaitDoubt       error // why a worker with take may not wait for replicas, or nil
-	NoChannelRights bool  // the server is Redis 6.0
+	WaitErr       error // why a worker with take mappings may be unable to wait for replicas, or nil
+	NoChannelACLs bool  // the server is Redis 6.0
 
-	UnsupportedStreams Some // see findUnsupportedStreams
+	UnsupportedStreams Sample // see findUnsupportedStreams
 
 	Topology   cli.Topology
-	IsSharded  bool           // a proxy spreads the keys over several servers
-	HasAllKeys bool           // the one node in the URL has sent no key on to another one
-	Sentinels  []SentinelView // of the Sentinels in the URL
+	IsSharded  bool           // a proxy shards keys across several servers
+	HasAllKeys bool           // the only node in the URL didn't redirect any key
+	Sentinels  []SentinelView // one for each Sentinel in the URL
 	Primary    string         // the Sentinels' name for the primary
 
 	SentinelUser string // "" is the default user
 
 	Locks     cli.LockFlags
-	TTLGiven  bool // by --ttl
-	HasFile   bool // of a schedule or a flush, which has a TTL
-	LacksWait bool // the user needs WAIT, and lacks the right
+	TTLGiven  bool // --ttl is set
+	HasFile   bool // a schedule or flush config file supplies a TTL
+	LacksWait bool // WAIT is required, but denied
 
-	CronFile string // from which this machine's cron runs the commands of the crontab too; "" is none
+	CronFile string // a file from which this host's cron also runs the crontab's commands, or ""
 
-	Advice string // how to change the client's timeouts, so that locks survive a silent server
+	Advice string // how to change the client's timeouts so that locks survive an unresponsive server
 
-	Network  Network
-	Info     Info
-	Config   map[string]string // nil if CONFIG is refused
-	Managed  bool              // the server has no CONFIG SET
-	Cluster  Info              // the reply of CLUSTER INFO; nil without a cluster
-	Clock    Clock
-	Latency  Latency
-	Slowest  Slow // the command in the server's log that took longest
-	Rights   Rights
-	Replicas []Replica
-	Keys     Keys
-	Database *Database // nil without a flush
+	Network     Network
+	Info        Info
+	Config      map[string]string // nil if CONFIG is denied
+	Managed     bool              // CONFIG SET is unavailable
+	Cluster     Info              // the reply of CLUSTER INFO; nil without a cluster
+	Clock       Clock
+	Latency     Latency
+	Slowest     SlowCommand // the slowest command in the slow log
+	Permissions Permissions
+	Replicas    []Replica
+	Keys        Keys
+	Database    *Database // nil without a flush job
 }
 
 // A Network describes the connection to the server.
 type Network struct {
-	Local  bool // does not leave this machine
-	Public bool // the server has a public IP address
-	TLS    bool
-	Open   bool // without a password
+	Local      bool // loopback or Unix socket
+	Public     bool // the server has a public IP address
+	TLS        bool
+	NoPassword bool // the client connects without a password
 
-	SkipsVerify bool // of the certificate
+	SkipsVerify bool // the server's certificate isn't verified
 }
 
-// A Clock compares the clock of a server with this machine's.
+// A Clock is the measured offset of a server's clock from this host's.
 type Clock struct {
 	Known   bool
-	Ahead   time.Duration // of this machine's; negative if behind
+	Ahead   time.Duration // negative if the server is behind
 	Error   time.Duration // the true value is within Ahead ± Error
-	Stepped time.Duration // by how much one of the clocks was set during the comparison
+	Stepped time.Duration // how far either clock jumped during the measurement
 }
 
-// Latency is the time of scripts, from the request to the reply.
+// Latency summarizes the round-trip times of scripts.
 type Latency struct {
-	N            int // scripts that were measured
-	Median, Most time.Duration
-	Ping         time.Duration // the median time of a ping, which is mostly the network's; 0 if unknown
+	N           int // number of samples
+	Median, Max time.Duration
+	Ping        time.Duration // median for PING, which approximates network latency; 0 if unknown
 }
 
-// A Slow is a command from the server's slow log. It has blocked all others.
-type Slow struct {
+// A SlowCommand is a slow log entry. The server was blocked while it ran.
+type SlowCommand struct {
 	Command string
 	Took    time.Duration
 	Ago     time.Duration
 }
 
-// Rights are the missing ones.
-type Rights struct {
-	Known   bool
-	Missing []string // that the user lacks, such as +zadd
-	Gone    []string // for commands that the server does not have, such as +evalsha
-	Refusal error    // the error that has ended the search for missing rights
+// Permissions is the result of checking the Redis user's permissions.
+type Permissions struct {
+	Known       bool
+	Missing     []string // denied permissions, such as +zadd
+	Unsupported []string // commands that the server doesn't provide, such as +evalsha
+	Err         error    // the error that aborted the check
 }
 
-// A Replica is described by its primary, except for its clock.
+// A Replica holds what the primary reports about a replica, and the replica's measured clock offset.
 type Replica struct {
 	Address string
-	State   string // "online" if all is well
+	State   string // "online" if healthy
 	Lag     int    // seconds since its last message to the primary; -1 if unknown
 	Clock   Clock
 }
@@ -117,23 +116,23 @@ type Replica struct {
 // Keys describes the keys with Lockkeeper's prefix.
 type Keys struct {
 	Known          bool
-	Seen, Total    int64 // keys of the server with any name: that SCAN has passed, and all
+	Seen, Total    int64 // scanned and total keys on the server, regardless of prefix
 	Locks          int
 	Counters       Counters
-	WrongType      Some // keys
-	NoTTL          Some // locks
+	WrongType      Sample // keys
+	NoTTL          Sample // locks
 	UnattendedJobs []UnattendedJob
-	FenceAhead     time.Duration // how far the largest fence is ahead of the server's clock, or 0
+	FenceAhead     time.Duration // how far the highest fencing token is ahead of the server's clock, or 0
 }
 
-// Some counts names, and keeps the first few.
-type Some struct {
+// A Sample counts names and keeps the first few.
+type Sample struct {
 	N     int
 	Names []string
 }
 
-// add adds a name, unless it is among the kept ones: SCAN can return a key twice.
-func (s *Some) add(name string) {
+// add counts a name unless it is already in the sample, because SCAN can return a key twice.
+func (s *Sample) add(name string) {
 	if slices.Contains(s.Names, name) {
 		return
 	}
@@ -147,26 +146,26 @@ func (s *Some) add(name string) {
 type UnattendedJob struct {
 	Job     string
 	Changes int64
-	Since   time.Duration // the age of the first change
+	Since   time.Duration // age of the oldest change
 }
 
-// A Database is the one of a flush. Its errors name the cause and the fix.
+// Database describes a flush job's database. Its errors state both the cause and the fix.
 type Database struct {
 	Name        string // without a password
 	Version     string // such as PostgreSQL 15.4, or "" if unknown
-	Open        error  // why the database can't be used, or nil
-	Fence       error  // the fault in Lockkeeper's own tables, or nil
-	Tables      error  // the faults in the tables of the mappings, or nil
-	Other       string // the identity of the job's previous database, if that is another one
-	Network     string // the network file system that has the SQLite file, or ""
+	OpenErr     error  // why the database can't be used, or nil
+	FenceErr    error  // a problem with Lockkeeper's own tables, or nil
+	TablesErr   error  // problems with the mapped tables, or nil
+	Previous    string // identity of the job's previous database, if it differs
+	Network     string // the network file system that holds the SQLite file, or ""
 	User        string
 	Settings    store.Settings
-	Migrate     string // the command that makes the tables
+	Migrate     string // the command that creates the tables
 	DataLost    bool   // Redis has lost the job's data
-	Load        string // the command that fills Redis from the rows
-	AcceptEmpty string // the command that ends the hold instead, if all mappings have take; otherwise ""
+	Load        string // the command that loads the rows into Redis
+	AcceptEmpty string // the command that resumes the job without a load; "" unless all mappings use take
 
-	AcceptRestored string // the command that ends the hold after a restore; "" without such a hold
+	AcceptRestored string // the command that resumes a job halted by a restore; otherwise ""
 
-	UnlockableTables Some // see findUnlockableTables
+	UnlockableTables Sample // see findUnlockableTables
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
-// Info has the fields of INFO or CLUSTER INFO by name. It is nil if the command is refused.
+// Info holds the fields of INFO or CLUSTER INFO by name. It is nil if the command was rejected.
 type Info map[string]string
 
 // ParseInfo parses the reply of INFO or CLUSTER INFO.
@@ -25,7 +25,7 @@ func ParseInfo(text string) Info {
 	return info
 }
 
-// number returns a field as a number, or false if it is missing or no whole number.
+// number returns an integer field, or false if it is missing or not an integer.
 func (i Info) number(name string) (int64, bool) {
 	n, err := strconv.ParseInt(i[name], 10, 64)
 	return n, err == nil
@@ -35,11 +35,11 @@ func (i Info) isSentinel() bool { return i["sentinel_masters"] != "" }
 
 func (i Info) isReplica() bool { return i["role"] == "slave" || i["role"] == "replica" }
 
-// mayBePrimary is also true for a server that answers INFO without its role.
+// mayBePrimary reports whether the server is a primary or omits its role from INFO.
 func (i Info) mayBePrimary() bool { return i != nil && (i["role"] == "master" || i["role"] == "") }
 
-// tellsReplicas reports whether the list of replicas is complete. A service may hide the lines, or even their number.
-func (i Info) tellsReplicas() bool {
+// listsReplicas reports whether INFO lists all replicas. Managed services may hide the list, or even the count.
+func (i Info) listsReplicas() bool {
 	connected, isKnown := i.number("connected_slaves")
 	return i["slave0"] != "" || isKnown && connected == 0
 }
@@ -100,14 +100,14 @@ func (i Info) major() (major int) {
 	return major
 }
 
-// expiresFieldsAsKeys reports whether the server notifies of an expired field in the class x, and not in the class h.
+// expiresFieldsAsKeys reports whether expired hash fields belong to notification class x instead of h.
 func (i Info) expiresFieldsAsKeys() bool {
 	major, _, _ := strings.Cut(i["valkey_version"], ".")
 	n, _ := strconv.Atoi(major)
 	return n >= 9
 }
 
-// kind returns the name of the product, and its own version.
+// kind returns the server's product name and product version.
 func (i Info) kind() (name, version string) {
 	switch {
 	case i["dragonfly_version"] != "":
@@ -129,7 +129,7 @@ func (i Info) product() string {
 	return name + " " + cmp.Or(version, "(unknown version)")
 }
 
-// Eviction returns the policy from INFO, which many users may read without the right to CONFIG.
+// Eviction returns the eviction policy from INFO, which is often allowed where CONFIG is denied.
 func (i Info) Eviction() flushstate.Eviction {
 	return flushstate.NewEviction(i["maxmemory_policy"], i["maxmemory"])
 }

@@ -15,17 +15,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A walk examines the keys of a server.
-type walk struct {
+// A keyScan holds the state of a scan of one server's keys.
+type keyScan struct {
 	prefix  string
 	now     time.Time // by the server's clock
 	found   *Keys
-	jobs    []string // flushes with changes
-	cluster bool     // a script can't use keys of several locks
+	jobs    []string // flush jobs with pending changes
+	cluster bool     // cluster mode, where a script can't access the keys of several locks
 }
 
-// portions splits keys or jobs among scripts: one each on a cluster, and otherwise all in one.
-func (w *walk) portions(all []string) iter.Seq[[]string] {
+// batches splits keys or jobs into script calls: one per item on a cluster, and otherwise a single call.
+func (w *keyScan) batches(all []string) iter.Seq[[]string] {
 	if w.cluster {
 		return slices.Chunk(all, 1)
 	}
@@ -33,54 +33,54 @@ func (w *walk) portions(all []string) iter.Seq[[]string] {
 	return slices.Chunk(all, max(1, len(all)))
 }
 
-// keys scans the server for up to scanMost, and examines the keys of Lockkeeper. It asks for a few keys
-// at a time, so that the server can serve others in between.
-func (p *Patient) keys(ctx context.Context, f *Facts) error {
-	w := &walk{prefix: p.Prefix, now: time.Now().Add(f.Clock.Ahead), found: &f.Keys, cluster: f.Info["cluster_enabled"] == "1"}
+// keys scans the server for up to maxScanTime and inspects Lockkeeper's keys. It uses small pages to avoid blocking
+// other clients.
+func (p *Target) keys(ctx context.Context, f *Facts) error {
+	w := &keyScan{prefix: p.Prefix, now: time.Now().Add(f.Clock.Ahead), found: &f.Keys, cluster: f.Info["cluster_enabled"] == "1"}
 	f.Keys.Total = f.Info.keys()
 	begun := time.Now()
 	for cursor := uint64(0); ; {
-		const page = 500 // keys that one SCAN passes
+		const page = 500 // SCAN's COUNT
 		keys, next, err := p.Redis.Scan(ctx, cursor, "*"+script.EscapeGlob(p.Prefix)+"*", page).Result()
 		if err != nil {
 			return err
 		}
 
 		f.Keys.Seen += page
-		if err := w.look(ctx, p.Node, keys); err != nil {
+		if err := w.inspect(ctx, p.Node, keys); err != nil {
 			return err
 		}
 
-		if cursor = next; cursor == 0 || time.Since(begun) > scanMost {
+		if cursor = next; cursor == 0 || time.Since(begun) > maxScanTime {
 			break
 		}
 	}
 
 	f.Keys.Known = true
 	f.Keys.Seen = min(f.Keys.Seen, f.Keys.Total)
-	return w.orphans(ctx, p.Node)
+	return w.checkJobs(ctx, p.Node)
 }
 
-// look reads the type, value and TTL of Lockkeeper's keys among these. It leaves out the witnesses of a flush:
-// each slot has one, and reading them one by one would use up the time for the other keys. It also leaves out
-// the keys that a load builds, which can have any type.
-func (w *walk) look(ctx context.Context, conn lockkeeper.Conn, keys []string) error {
+// inspect reads the type, value and TTL of the keys that belong to Lockkeeper. It skips canary keys, because there is
+// one per hash slot and reading them individually would use up the time limit. It also skips a load's temporary keys,
+// which can have any type.
+func (w *keyScan) inspect(ctx context.Context, conn lockkeeper.Conn, keys []string) error {
 	own := slices.DeleteFunc(keys, func(key string) bool {
 		return !w.owns(key) || strings.HasSuffix(key, ":lk-witness") || strings.Contains(key, ":lk-load:")
 	})
-	for some := range w.portions(own) {
-		reply, err := conn.Eval(ctx, inspectKeysScript, some, nil)
+	for batch := range w.batches(own) {
+		reply, err := conn.Eval(ctx, inspectKeysScript, batch, nil)
 		if err != nil {
 			return err
 		}
 
 		v, _ := reply.([]any)
-		for i := 0; i+2 < len(v) && i/3 < len(some); i += 3 {
+		for i := 0; i+2 < len(v) && i/3 < len(batch); i += 3 {
 			kind, _ := v[i].(string)
 			value, _ := v[i+1].(string)
 			ttl, _ := v[i+2].(int64)
 			if kind != "none" {
-				w.judge(some[i/3], kind, value, ttl)
+				w.record(batch[i/3], kind, value, ttl)
 			}
 		}
 	}
@@ -88,9 +88,9 @@ func (w *walk) look(ctx context.Context, conn lockkeeper.Conn, keys []string) er
 	return nil
 }
 
-// owns reports whether the name of a key is one of Lockkeeper's. Without a prefix, any key may be a lock,
-// or a large string of another program. So owns then accepts only the keys that accompany locks and jobs.
-func (w *walk) owns(key string) bool {
+// owns reports whether a key belongs to Lockkeeper. Without a prefix, a lock is indistinguishable by name from another
+// program's large string, so only the auxiliary keys of locks and jobs match.
+func (w *keyScan) owns(key string) bool {
 	if w.prefix != "" {
 		return strings.HasPrefix(key, w.prefix) || strings.HasPrefix(key, "{"+w.prefix)
 	}
@@ -98,8 +98,8 @@ func (w *walk) owns(key string) bool {
 	return keyspace.Type(key) != ""
 }
 
-// judge counts a key, and records its faults.
-func (w *walk) judge(key, kind, value string, ttl int64) {
+// record counts a key and records any problem with it.
+func (w *keyScan) record(key, kind, value string, ttl int64) {
 	if want := keyspace.Type(strings.TrimPrefix(key, w.prefix)); want != "" {
 		if kind != want && (kind != "other" || want == "string") {
 			w.found.WrongType.add(key)
@@ -107,7 +107,7 @@ func (w *walk) judge(key, kind, value string, ttl int64) {
 
 		if strings.HasSuffix(key, core.FenceSuffix) {
 			w.found.Counters.add(key)
-			w.fence(value)
+			w.recordFence(value)
 		}
 
 		if rest, ok := strings.CutSuffix(key, "}:dirty"); ok && kind == want {
@@ -130,16 +130,16 @@ func (w *walk) judge(key, kind, value string, ttl int64) {
 	}
 }
 
-// fence compares a fence with the server's clock, which should be ahead of it.
-func (w *walk) fence(value string) {
+// recordFence records how far a fencing token is ahead of the server's clock. Normally it is behind.
+func (w *keyScan) recordFence(value string) {
 	if us, err := strconv.ParseInt(value, 10, 64); err == nil {
 		w.found.FenceAhead = max(w.found.FenceAhead, time.UnixMicro(us).Sub(w.now))
 	}
 }
 
-// orphans looks for jobs without a worker.
-func (w *walk) orphans(ctx context.Context, conn lockkeeper.Conn) error {
-	for jobs := range w.portions(w.jobs[:min(len(w.jobs), 100)]) {
+// checkJobs finds flush jobs that have no worker.
+func (w *keyScan) checkJobs(ctx context.Context, conn lockkeeper.Conn) error {
+	for jobs := range w.batches(w.jobs[:min(len(w.jobs), 100)]) {
 		if err := w.findUnattendedJobs(ctx, conn, jobs); err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func (w *walk) orphans(ctx context.Context, conn lockkeeper.Conn) error {
 	return nil
 }
 
-func (w *walk) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
+func (w *keyScan) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
 	var keys []string
 	for _, job := range jobs {
 		keys = append(keys, w.prefix+flush.LockName(job)+":dirty", w.prefix+flush.LockName(job))

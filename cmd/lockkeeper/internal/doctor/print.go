@@ -9,23 +9,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// labels is the width of the first column.
-const labels = 9
+// labelWidth is the width of the first column.
+const labelWidth = 9
 
-// colours of the levels on a terminal.
-var colours = map[Level]string{Serious: "\x1b[1;31m", Warning: "\x1b[33m", Note: "\x1b[36m", OK: "\x1b[32m"}
+// colors holds the ANSI escape sequence for each level.
+var colors = map[Level]string{Serious: "\x1b[1;31m", Warning: "\x1b[33m", Note: "\x1b[36m", OK: "\x1b[32m"}
 
-// Print writes the report as text. It wraps lines at the width, except commands, so that users can paste
-// them.
-func (r *Report) Print(w io.Writer, width int, colour bool) error {
-	p := &printer{width: max(width, 40), colour: colour}
+// Print writes the report as text, wrapped at width. Commands aren't wrapped, so that users can paste them.
+func (r *Report) Print(w io.Writer, width int, color bool) error {
+	p := &printer{width: max(width, 40), color: color}
 	p.wrap("", r.title())
-	var fine []string
+	var passed []string
 	changes := false
 	for i := range r.Findings {
 		f := &r.Findings[i]
 		if f.Level == OK {
-			fine = append(fine, strings.TrimSpace(f.Check+" "+f.brief))
+			passed = append(passed, strings.TrimSpace(f.Check+" "+f.brief))
 			continue
 		}
 
@@ -36,8 +35,8 @@ func (r *Report) Print(w io.Writer, width int, colour bool) error {
 	}
 
 	p.line("", "")
-	if len(fine) > 0 {
-		p.wrap(p.paint(OK, "ok"), strings.Join(fine, ", "))
+	if len(passed) > 0 {
+		p.wrap(p.paint(OK, "ok"), strings.Join(passed, ", "))
 	}
 
 	if changes {
@@ -57,7 +56,7 @@ func (r *Report) title() string {
 	return r.Server + " at " + r.Redis + ", and " + r.Database
 }
 
-// verdict sums up the findings in a line.
+// verdict summarizes the findings in one line.
 func (r *Report) verdict() string {
 	var counts []string
 	for _, c := range []struct {
@@ -84,9 +83,9 @@ func (r *Report) verdict() string {
 
 // A printer collects lines.
 type printer struct {
-	text   strings.Builder
-	width  int
-	colour bool
+	text  strings.Builder
+	width int
+	color bool
 }
 
 func (p *printer) finding(f *Finding) {
@@ -113,28 +112,28 @@ func (p *printer) finding(f *Finding) {
 	}
 }
 
-// paint colours a label, and pads it to the width of its column.
+// paint colors a label and pads it to labelWidth.
 func (p *printer) paint(l Level, label string) string {
-	label = fmt.Sprintf("%-*s", labels, label)
-	if !p.colour {
+	label = fmt.Sprintf("%-*s", labelWidth, label)
+	if !p.color {
 		return label
 	}
 
-	return colours[l] + label + "\x1b[0m"
+	return colors[l] + label + "\x1b[0m"
 }
 
 // line adds a line without wrapping it.
 func (p *printer) line(label, value string) {
 	if value = text.Line(value); value != "" {
-		value = fmt.Sprintf("%-*s", labels, label) + value
+		value = fmt.Sprintf("%-*s", labelWidth, label) + value
 	}
 
 	p.text.WriteString(value + "\n")
 }
 
-// wrap adds a text, wrapped at the width. A text without a label begins at the margin.
+// wrap adds word-wrapped text, which is indented only if it has a label.
 func (p *printer) wrap(label, value string) {
-	indent := labels
+	indent := labelWidth
 	if label == "" {
 		indent = 0
 	}
@@ -152,7 +151,7 @@ func (p *printer) wrap(label, value string) {
 	}
 }
 
-// cut returns as many words as fit into the room, and at least one.
+// cut returns the leading words of text that fit in room columns, but at least one word.
 func cut(text string, room int) string {
 	end := strings.IndexByte(text, ' ')
 	if end < 0 {

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// A Level says how serious a finding is.
+// A Level is the severity of a finding.
 type Level string
 
-// The levels, the worst first.
+// Levels, from most to least severe.
 const (
-	Serious Level = "serious" // two processes can get the same lock, changes can be lost, or nothing works
-	Warning Level = "warning" // causes trouble later, or when another part fails
+	Serious Level = "serious" // a lock can have two holders, changes can be lost, or nothing works
+	Warning Level = "warning" // causes problems later, or when another component fails
 	Note    Level = "note"    // useful to know, or impossible to check
 	OK      Level = "ok"
 )
@@ -27,28 +27,28 @@ type Finding struct {
 	Level    Level    `json:"level"`
 	What     string   `json:"what"`
 	Why      string   `json:"why,omitempty"`
-	Fix      string   `json:"fix,omitempty"`      // in words
-	Commands []string `json:"commands,omitempty"` // to paste: in capitals for redis-cli or psql, others for a shell
+	Fix      string   `json:"fix,omitempty"`      // advice in prose
+	Commands []string `json:"commands,omitempty"` // uppercase for redis-cli or psql, otherwise for a shell
 
-	brief string // follows the name of a check that is OK, in the text of the report
+	brief string // printed after the name of a passing check in the text report
 }
 
-// A Report has the findings of all checks. Its JSON is part of the program's interface.
+// A Report holds the findings of all checks. Its JSON encoding is a public interface.
 type Report struct {
 	Redis    string    `json:"redis"`              // the address
 	Server   string    `json:"server"`             // such as Redis 7.0.15
-	Database string    `json:"database,omitempty"` // of the flush
-	Verdict  Level     `json:"verdict"`            // the worst level of a finding
-	Findings []Finding `json:"findings"`           // the worst first
-	Rule     string    `json:"acl_rule"`           // the command that makes a user with exactly the needed rights
+	Database string    `json:"database,omitempty"` // the flush job's database
+	Verdict  Level     `json:"verdict"`            // the most severe level found
+	Findings []Finding `json:"findings"`           // most severe first
+	Rule     string    `json:"acl_rule"`           // the command that creates a least-privilege user
 	At       time.Time `json:"at"`
 }
 
-// Judge runs all checks on the facts of the primaries. The first one also has the facts that are not about
-// a single server, such as the database of a flush.
-func Judge(all ...*Facts) *Report {
+// Diagnose runs all checks on the facts of each primary. The first element also holds the facts that aren't specific to
+// a server, such as the flush job's database.
+func Diagnose(all ...*Facts) *Report {
 	f := all[0]
-	r := &Report{Redis: f.Address, Server: f.Info.product(), Verdict: OK, Findings: []Finding{}, Rule: f.rule(), At: f.At}
+	r := &Report{Redis: f.Address, Server: f.Info.product(), Verdict: OK, Findings: []Finding{}, Rule: f.aclRule(), At: f.At}
 	if f.Database != nil {
 		r.Database = f.Database.Name
 	}
@@ -58,10 +58,10 @@ func Judge(all ...*Facts) *Report {
 			continue // the other checks do not apply to a Sentinel
 		}
 
-		for _, finding := range findOnAll(c.judge, all) {
+		for _, finding := range runOnAll(c.run, all) {
 			finding.Check = c.id
 			if f.Managed {
-				finding.nameSettings()
+				finding.replaceConfigSet()
 			}
 
 			r.Findings = append(r.Findings, finding)
@@ -76,8 +76,8 @@ func Judge(all ...*Facts) *Report {
 	return r
 }
 
-// nameSettings replaces CONFIG SET commands by the names of the settings, for a server without CONFIG SET.
-func (f *Finding) nameSettings() {
+// replaceConfigSet turns CONFIG SET commands into prose advice, for servers that lack the command.
+func (f *Finding) replaceConfigSet() {
 	var settings, others []string
 	for _, command := range f.Commands {
 		if setting, ok := strings.CutPrefix(command, "CONFIG SET "); ok {
@@ -104,12 +104,12 @@ func (r *Report) count(l Level) (n int) {
 	return n
 }
 
-// fine returns the finding of a check without a problem.
-func fine(format string, args ...any) []Finding {
+// pass returns the result of a check that found no problem.
+func pass(format string, args ...any) []Finding {
 	return []Finding{{Level: OK, What: fmt.Sprintf(format, args...)}}
 }
 
-// bad returns one problem.
-func bad(level Level, what, why, fix string, commands ...string) []Finding {
+// problem returns the result of a check that found one problem.
+func problem(level Level, what, why, fix string, commands ...string) []Finding {
 	return []Finding{{Level: level, What: what, Why: why, Fix: fix, Commands: commands}}
 }

@@ -26,7 +26,7 @@ import (
 // healthy returns the facts of a server without a problem.
 func healthy() *Facts {
 	return &Facts{
-		Address: "redis.example.com:6379", Server: "redis.example.com:6379", Topology: cli.OneServer, User: "locks", TTL: 10 * time.Second, Use: rights.Locks("lockkeeper:"),
+		Address: "redis.example.com:6379", Server: "redis.example.com:6379", Topology: cli.OneServer, User: "locks", TTL: 10 * time.Second, Required: rights.Locks("lockkeeper:"),
 		At: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC),
 		Info: Info{
 			"redis_version": "7.0.15", "redis_mode": "standalone", "role": "master", "cluster_enabled": "0",
@@ -40,15 +40,15 @@ func healthy() *Facts {
 			"client-output-buffer-limit": "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60", "lua-time-limit": "5000",
 			"protected-mode": "yes", "bind": "* -::*",
 		},
-		Network:  Network{TLS: true, Local: true},
-		Clock:    Clock{Known: true, Ahead: 2 * time.Millisecond, Error: time.Millisecond},
-		Latency:  Latency{N: 50, Median: 200 * time.Microsecond, Most: 3 * time.Millisecond},
-		Rights:   Rights{Known: true},
-		Trials:   Trials{Lock: Trial{IsTried: true}, Pause: Trial{IsTried: true}, Replica: Trial{IsTried: true}},
-		Locks:    cli.LockFlags{FailoverPause: time.Minute},
-		Replicas: []Replica{{Address: "10.0.0.2:6379", State: "online", Clock: Clock{Known: true, Ahead: 4 * time.Millisecond, Error: time.Millisecond}}},
-		Keys:     Keys{Known: true, Seen: 7, Total: 7, Locks: 3},
-		Database: &Database{Name: "postgres://flusher@db:5432/game", Version: "PostgreSQL 15.8", User: "flusher", Migrate: "lockkeeper flush migrate -f players.yaml"},
+		Network:     Network{TLS: true, Local: true},
+		Clock:       Clock{Known: true, Ahead: 2 * time.Millisecond, Error: time.Millisecond},
+		Latency:     Latency{N: 50, Median: 200 * time.Microsecond, Max: 3 * time.Millisecond},
+		Permissions: Permissions{Known: true},
+		Trials:      Trials{Lock: Trial{Ran: true}, Pause: Trial{Ran: true}, Replica: Trial{Ran: true}},
+		Locks:       cli.LockFlags{FailoverPause: time.Minute},
+		Replicas:    []Replica{{Address: "10.0.0.2:6379", State: "online", Clock: Clock{Known: true, Ahead: 4 * time.Millisecond, Error: time.Millisecond}}},
+		Keys:        Keys{Known: true, Seen: 7, Total: 7, Locks: 3},
+		Database:    &Database{Name: "postgres://flusher@db:5432/game", Version: "PostgreSQL 15.8", User: "flusher", Migrate: "lockkeeper flush migrate -f players.yaml"},
 	}
 }
 
@@ -81,7 +81,7 @@ var sick = []struct {
 	{"lock", Warning, "the error was transient", func(f *Facts) { f.Trials.Lock.Err = context.DeadlineExceeded }},
 	{"failover", Serious, "remove the flag", func(f *Facts) { f.Trials.Pause = refusedTrial("acquire", "ERR no INFO") }},
 	{"failover", Serious, "ACL SETUSER locks +info", func(f *Facts) { f.Trials.Pause = refusedTrial("acquire", "ERR ACL failure in script") }},
-	{"failover", Serious, "can't detect a failover", func(f *Facts) { f.Trials.Pause.Doubt = replication.ErrNoIdentity }},
+	{"failover", Serious, "can't detect a failover", func(f *Facts) { f.Trials.Pause.Warning = replication.ErrNoIdentity }},
 	{"failover", Note, "the failover pause could not be tested", func(f *Facts) { f.Trials = Trials{} }},
 	{"failover", Note, "can't detect this; nor that", func(f *Facts) { f.Unseen = []string{"this", "that"} }},
 	{"replicas", Note, "does not list its replicas", func(f *Facts) { f.Replicas = nil; delete(f.Info, "slave0") }},
@@ -100,7 +100,7 @@ var sick = []struct {
 		f.Follow = Follow{Sources: []flush.Source{flush.Hashes}, State: flush.FollowState{Method: "notifications", Unheard: "expired fields"}}
 		f.Config["notify-keyspace-events"], f.Info["valkey_version"] = "Kgh", "9.1.0"
 	}},
-	{"take", Note, "could not test", func(f *Facts) { f.Takes, f.WaitDoubt = true, errors.New("timeout") }},
+	{"take", Note, "could not test", func(f *Facts) { f.Takes, f.WaitErr = true, errors.New("timeout") }},
 	{"take", Serious, "ACL SETUSER locks +wait", func(f *Facts) { f.Takes, f.LacksWait = true, true }},
 	{"sentinel", Serious, "lockkeeper doctor --redis rediss-sentinel://locks@redis.example.com:6379/main", func(f *Facts) {
 		f.Info = Info{"sentinel_masters": "1", "master0": "name=main,status=ok,address=10.0.0.1:6379,slaves=2,sentinels=3"}
@@ -151,16 +151,16 @@ var sick = []struct {
 	{"version", Warning, "KeyDB 6.3.4 implements", func(f *Facts) { f.Info["redis_version"], f.Info["mvcc_depth"] = "6.3.4", "0" }},
 	{"version", Warning, "Dragonfly 1.24.0 implements", func(f *Facts) { f.Info["dragonfly_version"] = "df-v1.24.0" }},
 	{"version", Warning, "Garnet 1.0.1 implements", func(f *Facts) { f.Info["garnet_version"] = "1.0.1" }},
-	{"rights", Serious, "ACL SETUSER locks +zadd", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+zadd", "+info"}, 0 }},
-	{"rights", Serious, "other permissions can't be checked", func(f *Facts) { f.Rights.Missing = []string{"+eval"} }},
-	{"rights", Warning, "waiters poll for the lock", func(f *Facts) { f.Rights.Missing = []string{"+publish"} }},
-	{"rights", Warning, "a dead waiter", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+info"}, 0 }},
-	{"rights", Warning, "can't be listed", func(f *Facts) { f.Rights.Missing = []string{"+scan"} }},
-	{"rights", Serious, "lacks +scan", func(f *Facts) { f.Rights.Missing, f.Flush = []string{"+scan"}, true }},
-	{"rights", Serious, "Redis rejects Lua scripts: ERR no", func(f *Facts) { f.Rights.Refusal = errors.New("ERR no") }},
-	{"rights", Serious, "this server does not provide EVALSHA, GET (disabled", func(f *Facts) { f.Rights.Gone = []string{"+evalsha", "+get", "+publish"} }},
-	{"rights", Warning, "this server does not provide PUBLISH (disabled", func(f *Facts) { f.Rights.Gone = []string{"+publish"} }},
-	{"rights", Warning, "waiters poll for the lock", func(f *Facts) { f.Rights.Gone = []string{"+subscribe"} }},
+	{"rights", Serious, "ACL SETUSER locks +zadd", func(f *Facts) { f.Permissions.Missing, f.Locks.FailoverPause = []string{"+zadd", "+info"}, 0 }},
+	{"rights", Serious, "other permissions can't be checked", func(f *Facts) { f.Permissions.Missing = []string{"+eval"} }},
+	{"rights", Warning, "waiters poll for the lock", func(f *Facts) { f.Permissions.Missing = []string{"+publish"} }},
+	{"rights", Warning, "a dead waiter", func(f *Facts) { f.Permissions.Missing, f.Locks.FailoverPause = []string{"+info"}, 0 }},
+	{"rights", Warning, "can't be listed", func(f *Facts) { f.Permissions.Missing = []string{"+scan"} }},
+	{"rights", Serious, "lacks +scan", func(f *Facts) { f.Permissions.Missing, f.Flush = []string{"+scan"}, true }},
+	{"rights", Serious, "Redis rejects Lua scripts: ERR no", func(f *Facts) { f.Permissions.Err = errors.New("ERR no") }},
+	{"rights", Serious, "this server does not provide EVALSHA, GET (disabled", func(f *Facts) { f.Permissions.Unsupported = []string{"+evalsha", "+get", "+publish"} }},
+	{"rights", Warning, "this server does not provide PUBLISH (disabled", func(f *Facts) { f.Permissions.Unsupported = []string{"+publish"} }},
+	{"rights", Warning, "waiters poll for the lock", func(f *Facts) { f.Permissions.Unsupported = []string{"+subscribe"} }},
 	{"rights", Note, "more permissions than Lockkeeper needs", func(f *Facts) { f.Network.Local = false }},
 	{"eviction", Serious, "can evict any key", func(f *Facts) { f.Info["maxmemory_policy"] = "allkeys-lru" }},
 	{"eviction", Serious, "never reaches the database", func(f *Facts) { f.Info["maxmemory_policy"], f.Flush = "allkeys-random", true }},
@@ -203,8 +203,8 @@ var sick = []struct {
 	{"latency", Serious, "every lock is lost", func(f *Facts) { f.TTL = 800 * time.Microsecond }},
 	{"latency", Warning, "is 200µs, and the slowest of 50 requests took 3ms; the lock TTL is 10ms", func(f *Facts) { f.TTL = 10 * time.Millisecond }},
 	{"latency", Warning, "move closer", func(f *Facts) { f.TTL, f.Latency.Ping = 10*time.Millisecond, 150*time.Microsecond }},
-	{"stalls", Warning, "KEYS command took 3s (1m0s ago)", func(f *Facts) { f.Slowest = Slow{"keys", 3 * time.Second, time.Minute} }},
-	{"stalls", Note, "took 150ms", func(f *Facts) { f.Slowest = Slow{"KEYS", 150 * time.Millisecond, time.Minute} }},
+	{"stalls", Warning, "KEYS command took 3s (1m0s ago)", func(f *Facts) { f.Slowest = SlowCommand{"keys", 3 * time.Second, time.Minute} }},
+	{"stalls", Note, "took 150ms", func(f *Facts) { f.Slowest = SlowCommand{"KEYS", 150 * time.Millisecond, time.Minute} }},
 	{"stalls", Note, "was blocked for 400ms", func(f *Facts) { f.Info["latest_fork_usec"] = "400000" }},
 	{"keys", Warning, `another program uses Lockkeeper's keys: "lockkeeper:a", "lockkeeper:b", "lockkeeper:c" and 2 more`, func(f *Facts) {
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
@@ -216,9 +216,9 @@ var sick = []struct {
 	{"keys", Note, "4000000 fencing token counters (about 572.2 MiB)", func(f *Facts) {
 		f.Keys.Seen, f.Keys.Total, f.Keys.Counters = 1000, 5000000, Counters{800, 120000}
 	}},
-	{"password", Warning, "from other hosts without a password", func(f *Facts) { f.Network = Network{Open: true} }},
-	{"password", Serious, "from other hosts without a password", func(f *Facts) { f.Network = Network{Open: true, Public: true} }},
-	{"password", Warning, "protected-mode no", func(f *Facts) { f.Network.Open, f.Config["protected-mode"] = true, "no" }},
+	{"password", Warning, "from other hosts without a password", func(f *Facts) { f.Network = Network{NoPassword: true} }},
+	{"password", Serious, "from other hosts without a password", func(f *Facts) { f.Network = Network{NoPassword: true, Public: true} }},
+	{"password", Warning, "protected-mode no", func(f *Facts) { f.Network.NoPassword, f.Config["protected-mode"] = true, "no" }},
 	{"encryption", Note, "not encrypted", func(f *Facts) { f.Network = Network{} }},
 	{"connections", Warning, "8500 of 10000", func(f *Facts) { f.Info["connected_clients"] = "8500" }},
 	{"connections", Serious, "9900 of 10000", func(f *Facts) { f.Info["connected_clients"] = "9900" }},
@@ -229,11 +229,11 @@ var sick = []struct {
 	{"scripts", Warning, "lua-time-limit 0", func(f *Facts) { f.Config["lua-time-limit"] = "0" }},
 	{"settings", Note, "CONFIG was denied", func(f *Facts) { f.Config = nil }},
 	{"settings", Note, "INFO was denied", func(f *Facts) { f.Info = nil }},
-	{"database", Serious, "connection refused", func(f *Facts) { f.Database.Open = errors.New("database x: connection refused") }},
+	{"database", Serious, "connection refused", func(f *Facts) { f.Database.OpenErr = errors.New("database x: connection refused") }},
 	{"database", Serious, "file system (nfs)", func(f *Facts) { f.Database.Network = "nfs" }},
-	{"database", Serious, "a different database: ABC", func(f *Facts) { f.Database.Other = "ABC" }},
-	{"tables", Serious, "flush migrate -f players.yaml", func(f *Facts) { f.Database.Fence = errors.New("no table") }},
-	{"tables", Serious, "one; two", func(f *Facts) { f.Database.Tables = errors.Join(errors.New("one"), errors.New("two")) }},
+	{"database", Serious, "a different database: ABC", func(f *Facts) { f.Database.Previous = "ABC" }},
+	{"tables", Serious, "flush migrate -f players.yaml", func(f *Facts) { f.Database.FenceErr = errors.New("no table") }},
+	{"tables", Serious, "one; two", func(f *Facts) { f.Database.TablesErr = errors.Join(errors.New("one"), errors.New("two")) }},
 	{"tables", Warning, `UPDATE privilege on "event"`, func(f *Facts) { f.Database.UnlockableTables.add("event") }},
 	{"commits", Warning, "set fsync = on", func(f *Facts) {
 		f.Database.Settings.Loose = []store.LooseSetting{{Now: "fsync = off", Safe: "fsync = on"}}
@@ -247,7 +247,7 @@ func followsWithoutTracking(f *Facts, source flush.Source) {
 }
 
 func refusedTrial(step, line string) Trial {
-	return Trial{IsTried: true, Step: step, Err: lockkeeper.NewReplyError(line)}
+	return Trial{Ran: true, Step: step, Err: lockkeeper.NewReplyError(line)}
 }
 
 // removeReplica leaves a server that says that it has none.
@@ -261,7 +261,7 @@ func TestHealthy(t *testing.T) {
 	facts := healthy()
 	facts.Takes = true
 	facts.Follow.Sources = []flush.Source{flush.Hashes}
-	r := Judge(facts)
+	r := Diagnose(facts)
 	var said []string
 	for _, f := range r.Findings {
 		said = append(said, f.Check)
@@ -284,7 +284,7 @@ func TestSick(t *testing.T) {
 	for _, tt := range sick {
 		f := healthy()
 		tt.make(f)
-		r := Judge(f)
+		r := Diagnose(f)
 		assert.Equal(t, r.Verdict, tt.level, tt.check, tt.says)
 		found[tt.check] = true
 		worst := r.Findings[slices.IndexFunc(r.Findings, func(f Finding) bool { return f.Check == tt.check })]
@@ -308,7 +308,7 @@ func TestSick(t *testing.T) {
 // TestNothingKnown: without any facts, only the check "settings" reports something.
 func TestNothingKnown(t *testing.T) {
 	t.Parallel()
-	for _, f := range Judge(&Facts{Use: rights.Locks(""), Network: Network{Local: true}}).Findings {
+	for _, f := range Diagnose(&Facts{Required: rights.Locks(""), Network: Network{Local: true}}).Findings {
 		if f.Level != OK && f.Check != "settings" {
 			t.Errorf("%+v", f)
 		}
@@ -345,7 +345,7 @@ func TestSeveralServers(t *testing.T) {
 	}
 	nodes[1].Info["maxmemory_policy"], nodes[2].Info["maxmemory_policy"] = "allkeys-lru", "allkeys-lru"
 	said := make(map[string][]string)
-	for _, f := range Judge(nodes...).Findings {
+	for _, f := range Diagnose(nodes...).Findings {
 		said[f.Check] = append(said[f.Check], f.What)
 	}
 	for check, want := range map[string]string{"eviction": "10.0.0.2:6379, 10.0.0.3:6379: Redis can evict", "subscriptions": "Redis can't detect", "memory": "0 bytes"} {
@@ -360,7 +360,7 @@ func TestManaged(t *testing.T) {
 	t.Parallel()
 	f := healthy()
 	f.Managed, f.Info["maxmemory_policy"] = true, "allkeys-lru"
-	worst := Judge(f).Findings[0]
+	worst := Diagnose(f).Findings[0]
 	assert.LessOrEqual(t, len(worst.Commands), 0)
 	assert.Contains(t, worst.Fix, "; CONFIG SET is unavailable on this server, so set maxmemory-policy noeviction in")
 }
@@ -369,9 +369,9 @@ func TestPrint(t *testing.T) {
 	t.Parallel()
 	f := healthy()
 	f.Info["maxmemory_policy"], f.Config["appendfsync"], f.Config["tcp-keepalive"] = "allkeys-lru", "everysec", "0"
-	f.Rights.Missing = []string{"+zadd", "+publish"}
+	f.Permissions.Missing = []string{"+zadd", "+publish"}
 	f.Clock.Ahead, f.Replicas[0].Clock.Ahead = 3*time.Second, 3*time.Second
-	f.Database.Fence = errors.New("flush: the database is not ready; apply the migration: sqlfence: there is no table lockkeeper_fence")
+	f.Database.FenceErr = errors.New("flush: the database is not ready; apply the migration: sqlfence: there is no table lockkeeper_fence")
 	for name, r := range map[string]struct {
 		facts  *Facts
 		width  int
@@ -380,7 +380,7 @@ func TestPrint(t *testing.T) {
 		"plain.txt": {f, 80, false}, "terminal.txt": {f, 100, true}, "well.txt": {healthy(), 80, false},
 	} {
 		var b strings.Builder
-		require.NoError(t, Judge(r.facts).Print(&b, r.width, r.colour))
+		require.NoError(t, Diagnose(r.facts).Print(&b, r.width, r.colour))
 		clitest.AssertGolden(t, name, b.String())
 	}
 }

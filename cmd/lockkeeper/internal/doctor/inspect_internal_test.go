@@ -29,7 +29,7 @@ func TestCompare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, ahead := range []time.Duration{0, 3 * time.Second, -time.Hour} {
 			for _, slow := range []struct{ before, after time.Duration }{{0, 0}, {time.Millisecond, 0}, {0, time.Millisecond}} {
-				c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) {
+				c, took := measureClock(t.Context(), 20, func(context.Context) (time.Time, error) {
 					time.Sleep(slow.before)
 					defer time.Sleep(slow.after)
 					return time.Now().Add(ahead).Truncate(time.Microsecond), nil
@@ -43,7 +43,7 @@ func TestCompare(t *testing.T) {
 		}
 		for _, step := range []time.Duration{time.Hour, -time.Hour} {
 			asked := 0
-			c, _ := compare(t.Context(), 20, func(context.Context) (time.Time, error) {
+			c, _ := measureClock(t.Context(), 20, func(context.Context) (time.Time, error) {
 				if asked++; asked < 3 {
 					return time.Now(), nil
 				}
@@ -52,7 +52,7 @@ func TestCompare(t *testing.T) {
 			assert.GreaterOrEqual(t, c.Stepped, time.Hour-time.Minute, step)
 			assert.LessOrEqual(t, c.Stepped, time.Hour, step)
 		}
-		if c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }); c.Known || took != nil {
+		if c, took := measureClock(t.Context(), 20, func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }); c.Known || took != nil {
 			t.Errorf("without an answer: %+v", c)
 		}
 	})
@@ -61,7 +61,7 @@ func TestCompare(t *testing.T) {
 func TestSure(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ ahead, most, want time.Duration }{{5, 2, 3}, {-5, 2, -3}, {1, 2, 0}, {-1, 2, 0}, {2, 2, 0}} {
-		assert.Equal(t, (Clock{Ahead: tt.ahead, Error: tt.most}).sure(), tt.want, tt)
+		assert.Equal(t, (Clock{Ahead: tt.ahead, Error: tt.most}).minOffset(), tt.want, tt)
 	}
 }
 
@@ -85,19 +85,19 @@ func TestLook(t *testing.T) {
 	primary.Do(t, "EVAL", "for i = 1, 3000 do redis.call('SET', 'lockkeeper:' .. i, 'lk1:a.b:1:2:me', 'PX', 60000) end", "0")
 	rdb := redis.NewClient(&redis.Options{Addr: primary.Addr(), Password: "pw", MaxRetries: -1, DialerRetries: 1})
 	defer rdb.Close()
-	f, err := Look(t.Context(), Patient{Redis: rdb, Conn: goredisconn.New(rdb), Prefix: "lockkeeper:", TTL: time.Second, Use: rights.Locks("lockkeeper:")})
+	f, err := Inspect(t.Context(), Target{Redis: rdb, Conn: goredisconn.New(rdb), Prefix: "lockkeeper:", TTL: time.Second, Required: rights.Locks("lockkeeper:")})
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) { // once more, on a clock by which the replica can't be too slow
-		_ = (&Patient{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
+		_ = (&Target{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
 	})
 	require.Len(t, f.Replicas, 1)
 	assert.Equal(t, f.Replicas[0].Address, replica.Addr())
 	assert.Equal(t, f.Replicas[0].State, "online")
 	assert.True(t, f.Replicas[0].Clock.Known)
 	assert.True(t, f.Clock.Known)
-	assert.Equal(t, f.Clock.sure(), 0)
+	assert.Equal(t, f.Clock.minOffset(), 0)
 	require.NotEqual(t, f.Latency.N, 0)
-	assert.GreaterOrEqual(t, f.Latency.Most, f.Latency.Median)
+	assert.GreaterOrEqual(t, f.Latency.Max, f.Latency.Median)
 	require.NotEqual(t, f.Latency.Ping, 0)
 	assert.NotEqual(t, f.Slowest.Took, 0)
 	if f.Network != (Network{Local: true}) || f.User != "default" || len(f.Config) != len(settings) {
@@ -142,14 +142,14 @@ func TestLookThroughAProxy(t *testing.T) {
 	defer rdb.Close()
 	other := redistest.NewConn(redistest.Start(t).Addr())
 	defer other.Close()
-	f, err := Look(t.Context(), Patient{
-		Redis: rdb, Conn: keyedConn{goredisconn.New(rdb), other}, Topology: cli.OneServer, Prefix: "lockkeeper:", Use: rights.Locks("lockkeeper:"),
+	f, err := Inspect(t.Context(), Target{
+		Redis: rdb, Conn: keyedConn{goredisconn.New(rdb), other}, Topology: cli.OneServer, Prefix: "lockkeeper:", Required: rights.Locks("lockkeeper:"),
 	})
 	require.NoError(t, err)
-	r := f.Rights
+	r := f.Permissions
 	assert.True(t, r.Known)
-	require.NoError(t, r.Refusal)
-	require.LessOrEqual(t, len(r.Missing)+len(r.Gone), 0)
+	require.NoError(t, r.Err)
+	require.LessOrEqual(t, len(r.Missing)+len(r.Unsupported), 0)
 	assert.True(t, f.Clock.Known)
 	assert.True(t, f.IsSharded)
 }

@@ -22,19 +22,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Patient is a server to examine.
-type Patient struct {
+// A Target is a server to inspect.
+type Target struct {
 	Redis    *redis.Client
-	Server   *redis.Options  // for direct connections to the server; nil takes those of Redis
+	Server   *redis.Options  // options for direct connections; defaults to Redis.Options()
 	Conn     lockkeeper.Conn // to the server, or to all nodes of its cluster
-	Node     lockkeeper.Conn // to this node of a cluster; nil takes Conn
+	Node     lockkeeper.Conn // to this cluster node only; defaults to Conn
 	Topology cli.Topology
-	Address  string        // as the report shows it
-	Prefix   string        // of Lockkeeper's keys
-	TTL      time.Duration // of the locks
-	Use      rights.Requirements
+	Address  string        // as shown in the report
+	Prefix   string        // Lockkeeper's key prefix
+	TTL      time.Duration // lock TTL
+	Required rights.Requirements
 	Flush    bool
-	Takes    bool // the flush has mappings with take
+	Takes    bool // the flush job has take mappings
 	Locks    cli.LockFlags
 	TTLGiven bool
 	HasFile  bool
@@ -44,23 +44,23 @@ type Patient struct {
 
 // Time limits. A healthy server needs only a fraction of them.
 const (
-	lookMost    = 8 * time.Second        // for all facts of a server; the remaining ones stay unknown
-	askMost     = 2 * time.Second        // for one fact
-	compareMost = 400 * time.Millisecond // for latency and clocks
-	scanMost    = 600 * time.Millisecond
-	replicaMost = 500 * time.Millisecond // for all replicas together
+	inspectTimeout = 8 * time.Second        // per server; facts not collected by then stay unknown
+	requestTimeout = 2 * time.Second        // for one fact
+	maxSampleTime  = 400 * time.Millisecond // for latency and clocks
+	maxScanTime    = 600 * time.Millisecond
+	replicaTimeout = 500 * time.Millisecond // for all replicas together
 )
 
-// settings are the ones that the checks need.
+// settings lists the CONFIG parameters that the checks use.
 var settings = []string{
 	"appendfsync", "save", "stop-writes-on-bgsave-error", "min-replicas-to-write", "min-replicas-max-lag", "timeout",
 	"tcp-keepalive", "client-output-buffer-limit", "lua-time-limit", "protected-mode", "bind", "maxclients", "cluster-node-timeout",
 	"notify-keyspace-events",
 }
 
-// Look reads all facts of a server once, and changes no data there. It returns an error of the Conn if
-// the server is silent, or refuses every request.
-func Look(ctx context.Context, p Patient) (*Facts, error) {
+// Inspect collects a server's facts without modifying its data. It returns the Conn's error if the server is
+// unresponsive or rejects all requests.
+func Inspect(ctx context.Context, p Target) (*Facts, error) {
 	if p.Server == nil {
 		p.Server = p.Redis.Options()
 	}
@@ -69,16 +69,16 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 		p.Node = p.Conn
 	}
 
-	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Use: p.Use, Flush: p.Flush, Takes: p.Takes}
+	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Required: p.Required, Flush: p.Flush, Takes: p.Takes}
 	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(p.Server.Username, "default"), p.Locks, p.TTLGiven, p.HasFile
-	if err := p.ask(ctx, func(ctx context.Context) (err error) {
+	if err := p.withTimeout(ctx, func(ctx context.Context) (err error) {
 		p.scriptKeys, err = p.findScriptKeys(ctx, p.Node)
 		return err
-	}); isHopeless(err) {
+	}); isFatal(err) {
 		return nil, err
 	}
 
-	_ = p.ask(ctx, func(ctx context.Context) error { // if the server refuses, f.Info stays nil
+	_ = p.withTimeout(ctx, func(ctx context.Context) error { // on error, f.Info stays nil
 		text, err := p.Redis.Info(ctx).Result()
 		if err == nil {
 			f.Info = ParseInfo(text)
@@ -90,14 +90,14 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 		return f, nil
 	}
 
-	looking, cancel := context.WithTimeout(ctx, lookMost)
+	inspectCtx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	for _, look := range []func(context.Context, *Facts) error{
-		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.tryAsking, p.channelRights, p.tryWait, p.keys, p.replicas,
-		p.findShards, p.unseen, p.waitAsWorker,
+	for _, collect := range []func(context.Context, *Facts) error{
+		p.network, p.config, p.cluster, p.latency, p.slowest, p.permissions, p.tryAsking, p.channelACLs, p.tryWait, p.keys, p.replicas,
+		p.findShards, p.hiddenInfo, p.waitAsWorker,
 	} {
-		_ = p.ask(looking, func(ctx context.Context) error { return look(ctx, f) })
+		_ = p.withTimeout(inspectCtx, func(ctx context.Context) error { return collect(ctx, f) })
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -106,9 +106,9 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	return f, nil
 }
 
-// findScriptKeys runs a script that uses no key, and returns the keys that it had to name: none, or one for proxies
-// and ElastiCache Serverless. None comes first, since a node of a cluster or a user's rights may refuse a key.
-func (p *Patient) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys []string, err error) {
+// findScriptKeys returns the keys that a script must declare even if it uses none. Proxies and ElastiCache Serverless
+// require one. It tries without a key first, because a cluster node or an ACL may reject the key.
+func (p *Target) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys []string, err error) {
 	if _, err = conn.Eval(ctx, "return 1", nil, nil); err == nil {
 		return nil, nil
 	}
@@ -121,8 +121,8 @@ func (p *Patient) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (key
 	return keys, nil
 }
 
-// findShards finds out whether several servers are behind one address.
-func (p *Patient) findShards(ctx context.Context, f *Facts) error {
+// findShards detects a proxy that shards keys across several servers.
+func (p *Target) findShards(ctx context.Context, f *Facts) error {
 	if p.Topology != cli.OneServer {
 		return nil
 	}
@@ -132,8 +132,8 @@ func (p *Patient) findShards(ctx context.Context, f *Facts) error {
 	return err
 }
 
-// unseen reads INFO as the worker of a flush does.
-func (p *Patient) unseen(ctx context.Context, f *Facts) error {
+// hiddenInfo reads INFO from a script, as a flush worker does, and records what the worker couldn't detect.
+func (p *Target) hiddenInfo(ctx context.Context, f *Facts) error {
 	if !p.Flush {
 		return nil
 	}
@@ -146,16 +146,16 @@ func (p *Patient) unseen(ctx context.Context, f *Facts) error {
 	return err
 }
 
-// ask limits the time of a request.
-func (p *Patient) ask(ctx context.Context, request func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, askMost)
+// withTimeout calls request with a context that expires after requestTimeout.
+func (p *Target) withTimeout(ctx context.Context, request func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
 	return request(ctx)
 }
 
-// isHopeless reports whether other requests would fail too: the server is silent, or refuses all.
-func isHopeless(err error) bool {
+// isFatal reports whether err means that the server is unresponsive or rejects all requests.
+func isFatal(err error) bool {
 	var reply *lockkeeper.ReplyError
 	if !errors.As(err, &reply) {
 		return err != nil
@@ -165,16 +165,16 @@ func isHopeless(err error) bool {
 		script.NeedsLogin(reply.Message) || script.HasTooManyClients(reply.Message)
 }
 
-func (p *Patient) network(ctx context.Context, f *Facts) error {
+func (p *Target) network(ctx context.Context, f *Facts) error {
 	o := p.Server
-	f.Network = Network{Local: o.Network == "unix", TLS: o.TLSConfig != nil, Open: o.Password == "" && o.CredentialsProvider == nil}
+	f.Network = Network{Local: o.Network == "unix", TLS: o.TLSConfig != nil, NoPassword: o.Password == "" && o.CredentialsProvider == nil}
 	f.Network.SkipsVerify = o.TLSConfig != nil && o.TLSConfig.InsecureSkipVerify
 	host, _, err := net.SplitHostPort(o.Addr)
 	if err != nil || f.Network.Local {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, replicaMost)
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 
 	addresses, err := net.DefaultResolver.LookupIPAddr(ctx, host)
@@ -195,7 +195,7 @@ func isPublic(ip net.IP) bool {
 
 // config reads the settings. Before Redis 7, CONFIG GET takes only one name. None of the settings is a
 // password.
-func (p *Patient) config(ctx context.Context, f *Facts) error {
+func (p *Target) config(ctx context.Context, f *Facts) error {
 	pipe := p.Redis.Pipeline()
 	for _, name := range settings {
 		pipe.ConfigGet(ctx, name)
@@ -213,14 +213,13 @@ func (p *Patient) config(ctx context.Context, f *Facts) error {
 		f.Config = found
 	}
 
-	// Without arguments, CONFIG SET changes nothing. A server that has the command complains about the missing
-	// arguments or a missing right.
+	// CONFIG SET without arguments is harmless. If the command exists, it fails with an arity or permission error.
 	set := p.Redis.Do(ctx, "CONFIG", "SET").Err()
 	f.Managed = set != nil && !script.Denied(set.Error()) && !strings.Contains(set.Error(), "wrong number of arguments")
 	return err
 }
 
-func (p *Patient) cluster(ctx context.Context, f *Facts) error {
+func (p *Target) cluster(ctx context.Context, f *Facts) error {
 	if f.Info["cluster_enabled"] != "1" {
 		return nil
 	}
@@ -230,108 +229,108 @@ func (p *Patient) cluster(ctx context.Context, f *Facts) error {
 	return err
 }
 
-// slowest finds the slowest command of the last day in the server's slow log, which may not go back so far.
-func (p *Patient) slowest(ctx context.Context, f *Facts) error {
+// slowest finds the slowest command of the last 24 hours, as far as the slow log covers them.
+func (p *Target) slowest(ctx context.Context, f *Facts) error {
 	entries, err := p.Redis.SlowLogGet(ctx, 128).Result()
 	now := time.Now().Add(f.Clock.Ahead)
 	for _, entry := range entries {
 		ago := max(0, now.Sub(entry.Time)).Truncate(time.Second)
 		if entry.Duration > f.Slowest.Took && ago < 24*time.Hour && len(entry.Args) > 0 {
-			f.Slowest = Slow{strings.ToUpper(entry.Args[0]), entry.Duration, ago} // the arguments may be secret
+			f.Slowest = SlowCommand{strings.ToUpper(entry.Args[0]), entry.Duration, ago} // the arguments may be secret
 		}
 	}
 
 	return err
 }
 
-// rights finds missing rights and commands. They stay unknown if the server is silent, or refuses for a
-// temporary reason.
-func (p *Patient) rights(ctx context.Context, f *Facts) error {
-	lack, err := rights.Missing(ctx, p.Conn, p.Use, trialName())
+// permissions finds missing permissions and commands. They stay unknown if the server is unresponsive or returns a
+// transient error.
+func (p *Target) permissions(ctx context.Context, f *Facts) error {
+	lack, err := rights.Missing(ctx, p.Conn, p.Required, trialName())
 	var reply *lockkeeper.ReplyError
-	f.Rights = Rights{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Denied, Gone: lack.Unsupported, Refusal: err}
+	f.Permissions = Permissions{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Denied, Unsupported: lack.Unsupported, Err: err}
 	return err
 }
 
 // tryAsking checks the permission for ASKING, which a cluster client sends by itself to follow a slot migration.
-func (p *Patient) tryAsking(ctx context.Context, f *Facts) error {
-	if !slices.Contains(p.Use.Commands, "asking") {
+func (p *Target) tryAsking(ctx context.Context, f *Facts) error {
+	if !slices.Contains(p.Required.Commands, "asking") {
 		return nil
 	}
 
 	err := p.Redis.Do(ctx, "ASKING").Err()
 	if err != nil && script.Denied(err.Error()) {
-		f.Rights.Missing = append(f.Rights.Missing, "+asking")
+		f.Permissions.Missing = append(f.Permissions.Missing, "+asking")
 	}
 
 	return err
 }
 
-// trialName returns a name for keys and channels that no program uses.
+// trialName returns a random name for test keys and channels.
 func trialName() string { return "doctor:" + strings.ToLower(rand.Text()[:10]) }
 
-// channelRights finds out whether the server has rights to channels. They came with Redis 6.2, and so did HELLO without
-// arguments, which also a user without INFO may send: https://redis.io/docs/latest/commands/hello/
-func (p *Patient) channelRights(ctx context.Context, f *Facts) error {
+// channelACLs detects whether the server supports channel permissions, which Redis 6.2 added. If INFO doesn't give the
+// version, it tries HELLO without arguments, which was added in the same release:
+// https://redis.io/docs/latest/commands/hello/
+func (p *Target) channelACLs(ctx context.Context, f *Facts) error {
 	if f.Info["redis_version"] != "" {
-		f.NoChannelRights = strings.HasPrefix(f.Info["redis_version"], "6.0.")
+		f.NoChannelACLs = strings.HasPrefix(f.Info["redis_version"], "6.0.")
 		return nil
 	}
 
 	err := p.Redis.Do(ctx, "HELLO").Err()
-	f.NoChannelRights = err != nil && strings.Contains(err.Error(), "wrong number of arguments")
+	f.NoChannelACLs = err != nil && strings.Contains(err.Error(), "wrong number of arguments")
 	return err
 }
 
-// replicas reads the clocks of the primary's replicas, with the user and the password for the primary.
-func (p *Patient) replicas(ctx context.Context, f *Facts) error {
+// replicas lists the replicas and measures their clocks, using the primary's credentials.
+func (p *Target) replicas(ctx context.Context, f *Facts) error {
 	f.Replicas = f.Info.replicas()
-	ctx, cancel := context.WithTimeout(ctx, replicaMost)
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 
-	var asked sync.WaitGroup
-	defer asked.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 
 	for i := range f.Replicas[:min(len(f.Replicas), 8)] {
 		r := &f.Replicas[i]
-		asked.Go(func() {
+		wg.Go(func() {
 			o := *p.Server
 			o.Addr, o.Dialer, o.PoolSize, o.MinIdleConns = r.Address, nil, 1, 0
 			rdb := redis.NewClient(&o)
 			defer rdb.Close()
 
-			r.Clock, _ = compare(ctx, 10, func(ctx context.Context) (time.Time, error) { return rdb.Time(ctx).Result() })
+			r.Clock, _ = measureClock(ctx, 10, func(ctx context.Context) (time.Time, error) { return rdb.Time(ctx).Result() })
 		})
 	}
 
 	return nil
 }
 
-// lookAtAll reads the facts of each primary, and asks the Sentinels. p has the settings that are the
-// same for all servers.
-func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) {
+// inspectAll inspects every primary and queries the Sentinels. p holds the settings common to all servers.
+func inspectAll(ctx context.Context, s *cli.Server, p Target) ([]*Facts, error) {
 	p.Address, p.Topology = s.Address, s.Topology()
 	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
-		p.Use = p.Use.And(rights.Requirements{Commands: []string{"wait"}})
+		p.Required = p.Required.And(rights.Requirements{Commands: []string{"wait"}})
 	}
 
-	asking, cancel := context.WithTimeout(ctx, askMost)
+	queryCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.CheckURL() != nil) {
+	if _, err := p.findScriptKeys(queryCtx, s.Conn); isFatal(err) || (err != nil && s.CheckURL() != nil) {
 		return nil, err
 	}
 
-	nodes, err := s.Primaries(asking)
+	nodes, err := s.Primaries(queryCtx)
 	if err != nil {
 		return nil, err
 	}
 
-	views := askSentinels(asking, s)
+	views := querySentinels(queryCtx, s)
 	_, primary := s.Sentinels()
 	all, errs := make([]*Facts, len(nodes)), make([]error, len(nodes))
-	places := make(chan struct{}, 8) // servers that are asked at the same time
-	var looks sync.WaitGroup
+	semaphore := make(chan struct{}, 8) // limits concurrent inspections
+	var wg sync.WaitGroup
 	for i, node := range nodes {
 		one := p
 		one.Redis, one.Server = node, s.Options()
@@ -343,15 +342,15 @@ func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) 
 			one.Server.Addr = primaryOf(views)
 		}
 
-		looks.Go(func() {
-			places <- struct{}{}
-			defer func() { <-places }()
+		wg.Go(func() {
+			semaphore <- struct{}{}
+			defer func() { <-semaphore }()
 
-			all[i], errs[i] = Look(ctx, one)
+			all[i], errs[i] = Inspect(ctx, one)
 		})
 	}
 
-	looks.Wait()
+	wg.Wait()
 	for i, facts := range all {
 		if errs[i] != nil {
 			return nil, errs[i]
@@ -364,8 +363,8 @@ func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) 
 	return all, nil
 }
 
-// askSentinels asks the Sentinels in the URL.
-func askSentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
+// querySentinels queries each Sentinel in the URL.
+func querySentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 	addresses, primary := s.Sentinels()
 	for _, address := range addresses {
 		view := SentinelView{Address: address}
