@@ -15,28 +15,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A sleeper is a machine that can be suspended. gap is how far the clock that includes suspensions is
-// ahead of Go's clock, which is the bubble's.
-type sleeper struct {
-	start time.Time
-	gap   atomic.Int64
-	set   atomic.Int64 // by how much the time was set
+// A fakeHost simulates the clocks of a host that can be suspended.
+type fakeHost struct {
+	start        time.Time
+	suspendedFor atomic.Int64 // total time suspended, which Go's monotonic clock does not count
+	wallOffset   atomic.Int64 // manual adjustment of the wall clock
 }
 
-func (s *sleeper) read() (time.Duration, bool) {
-	return time.Hour + time.Since(s.start) + time.Duration(s.gap.Load()), true
+func (host *fakeHost) sinceBoot() (time.Duration, bool) {
+	return time.Hour + time.Since(host.start) + time.Duration(host.suspendedFor.Load()), true
 }
 
-// wall is the wall clock, which also runs while the machine is suspended.
-func (s *sleeper) wall(t time.Time) int64 { return t.UnixNano() + s.gap.Load() + s.set.Load() }
+// wall reads the wall clock, which keeps running while the host is suspended.
+func (host *fakeHost) wall(t time.Time) int64 {
+	return t.UnixNano() + host.suspendedFor.Load() + host.wallOffset.Load()
+}
 
-func (s *sleeper) suspend(d time.Duration) { s.gap.Add(int64(d)) }
+func (host *fakeHost) suspend(d time.Duration) { host.suspendedFor.Add(int64(d)) }
 
 // A grantingConn is a Conn that grants and renews everything.
 type grantingConn struct{ fence atomic.Int64 }
 
 func (g *grantingConn) EvalSha(_ context.Context, _ string, keys, args []string) (any, error) {
-	if len(keys) == 4 && len(args) > 2 {
+	if isAcquire := len(keys) == 4 && len(args) > 2; isAcquire {
 		return strconv.FormatInt(g.fence.Add(1), 10), nil
 	}
 	return int64(1), nil
@@ -51,62 +52,66 @@ func (g *grantingConn) Listen(ctx context.Context, _ string, _ func(), _ func(st
 	return ctx.Err()
 }
 
-// suspended returns a machine, and a lease with a TTL of 10 s and its context on it.
-func suspended(t *testing.T) (*sleeper, *Lease, context.Context) {
+// setupSuspendableLease returns a host, a lease on it with a TTL of 10 s, and a context bound to the lease.
+func setupSuspendableLease(t *testing.T) (*fakeHost, *Lease, context.Context) {
 	t.Helper()
-	s := &sleeper{start: time.Now()}
-	client, err := newClient(new(grantingConn), Config{}, clock.NewOn(clock.Machine{SinceBoot: s.read, WallNanos: s.wall}))
+	host := &fakeHost{start: time.Now()}
+	hostClock := clock.NewOn(clock.Machine{SinceBoot: host.sinceBoot, WallNanos: host.wall})
+	client, err := newClient(new(grantingConn), Config{}, hostClock)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close(context.Background()) })
+
 	lease, err := client.Mutex("orders").Try(t.Context())
 	require.NoError(t, err)
 	ctx, cancel := lease.Bind(t.Context())
 	t.Cleanup(cancel)
-	return s, lease, ctx
+	return host, lease, ctx
 }
 
-// Timers stand still while the machine is suspended. The keeper notices at its next look, half a margin
-// later at the latest, and so before the key expires.
+// Timers stop while the host is suspended. The keeper's next check is at most half a safety margin after the host
+// resumes, so it detects the loss before the key expires.
 func TestSuspendEndsALeaseWithinHalfAMargin(t *testing.T) {
-	for name, before := range map[string]func(t *testing.T, s *sleeper, lease *Lease) *Lease{
-		"first lease": func(_ *testing.T, _ *sleeper, lease *Lease) *Lease { return lease },
-		"taken while the keeper sleeps after a short hold": func(t *testing.T, _ *sleeper, lease *Lease) *Lease {
+	const suspension = 8900 * time.Millisecond
+	const halfMargin = 500 * time.Millisecond
+	for name, prepare := range map[string]func(t *testing.T, host *fakeHost, lease *Lease) *Lease{
+		"first lease": func(_ *testing.T, _ *fakeHost, lease *Lease) *Lease { return lease },
+		"acquired while the keeper sleeps after a short hold": func(t *testing.T, _ *fakeHost, lease *Lease) *Lease {
 			require.NoError(t, lease.Release(t.Context()))
 			time.Sleep(600 * time.Millisecond)
 			next, err := lease.lock.Try(t.Context())
 			require.NoError(t, err)
 			return next
 		},
-		"the time is set back by as much": func(_ *testing.T, s *sleeper, lease *Lease) *Lease {
-			s.set.Store(-int64(8900 * time.Millisecond))
+		"wall clock is set back by the same amount": func(_ *testing.T, host *fakeHost, lease *Lease) *Lease {
+			host.wallOffset.Store(-int64(suspension))
 			return lease
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, lease, _ := suspended(t)
-				lease = before(t, s, lease)
+				host, lease, _ := setupSuspendableLease(t)
+				lease = prepare(t, host, lease)
 				ctx, cancel := lease.Bind(t.Context())
 				defer cancel()
 				time.Sleep(120 * time.Millisecond)
-				s.suspend(8900 * time.Millisecond) // 20 ms past its validity, 980 before the key expires
+
+				host.suspend(suspension) // until 20 ms after the lease's deadline, 980 ms before the key expires
 				resumed := time.Now()
 				select {
 				case <-ctx.Done():
 				case <-time.After(time.Minute):
 				}
-				assert.LessOrEqual(t, time.Since(resumed), 500*time.Millisecond)
+
+				assert.LessOrEqual(t, time.Since(resumed), halfMargin)
 				var lost *LostError
-				if !errors.As(context.Cause(ctx), &lost) {
-					t.Errorf("the cause is %v", context.Cause(ctx))
-				}
+				assert.True(t, errors.As(context.Cause(ctx), &lost), "want a *LostError", context.Cause(ctx))
 			})
 		})
 	}
 }
 
-func TestSuspendIsSeenAtOnceByErr(t *testing.T) {
-	for name, ask := range map[string]func(*Lease, context.Context) error{
+func TestErrDetectsSuspendImmediately(t *testing.T) {
+	for name, check := range map[string]func(*Lease, context.Context) error{
 		"lease":         func(l *Lease, _ context.Context) error { return l.Err() },
 		"bound context": func(_ *Lease, ctx context.Context) error { return ctx.Err() },
 		"new context": func(l *Lease, _ context.Context) error {
@@ -118,38 +123,42 @@ func TestSuspendIsSeenAtOnceByErr(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, lease, ctx := suspended(t)
-				require.NoError(t, ask(lease, context.Background()))
-				s.suspend(20 * time.Second)
-				assert.Error(t, ask(lease, ctx), "the loss was not noticed")
+				host, lease, ctx := setupSuspendableLease(t)
+				require.NoError(t, check(lease, context.Background()))
+
+				host.suspend(20 * time.Second)
+
+				assert.Error(t, check(lease, ctx), "the loss was not noticed")
 				assert.ErrorIs(t, context.Cause(ctx), ErrLost)
 			})
 		})
 	}
 }
 
-// After a short suspension, a renewal is due at once.
-func TestSuspendBelowBelief(t *testing.T) {
+func TestLeaseIsRenewedAfterShortSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, lease, _ := suspended(t)
-		s.suspend(8 * time.Second)
+		host, lease, _ := setupSuspendableLease(t)
+
+		host.suspend(8 * time.Second)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
+
 		require.NoError(t, lease.Err())
 		assert.GreaterOrEqual(t, time.Until(lease.Deadline()), 8*time.Second)
 	})
 }
 
-// A goroutine has found out that the lease is over, but has not ended its contexts yet. Their Err
-// already returns the loss.
+// Another goroutine has marked the lease as lost, but has not canceled its contexts yet.
 func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, lease, ctx := suspended(t)
+		_, lease, ctx := setupSuspendableLease(t)
 		client := lease.lock.c
+
 		client.mu.Lock()
 		client.keeper.Drop(&lease.hold.core.Lease)
 		lease.err = lease.lostError(core.Expired)
 		client.mu.Unlock()
+
 		require.Error(t, ctx.Err())
 		assert.ErrorIs(t, context.Cause(ctx), ErrLost)
 	})

@@ -1,10 +1,7 @@
 package lockkeeper_test
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"reflect"
 	"testing"
 	"time"
 
@@ -14,43 +11,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// Plain clients and Lockkeeper exclude each other.
+// Lockkeeper and clients that use a plain SET NX exclude each other.
 func TestPlainClientsExcludeAndAreExcluded(t *testing.T) {
 	withRedis(t, func(t *testing.T, redis *realRedis) {
 		client := newClient(t, redis.conn, lockkeeper.Config{Prefix: lockkeeper.NoPrefix, TTL: time.Minute})
 		lock := client.Mutex("orders")
+		setNX := func() any { return redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000") }
 
-		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
-			t.Fatalf("SET: %v", got)
-		}
+		require.Equal(t, setNX(), "OK")
 		held := requireHeld(t, lock)
-		assert.True(t, held.Holder.Foreign)
+		assert.True(t, held.Holder.Foreign, "want a foreign holder", held)
 		assert.Greater(t, held.Left, 0)
 		assert.LessOrEqual(t, held.Left, time.Minute)
+
 		redis.Do(t, "PEXPIRE", "orders", "1")
 		lease := mustAcquire(t, lock) // after the foreign value has expired
-		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
-			t.Errorf("SET NX beside a lease: %v", got)
-		}
-		time.Sleep(30 * time.Second) // the lease is renewed meanwhile
-		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
-			t.Errorf("SET NX beside a renewed lease: %v", got)
-		}
+		assert.Equal(t, setNX(), nil, "while the lease is held")
+		time.Sleep(30 * time.Second)
+		assert.Equal(t, setNX(), nil, "after a renewal")
 		mustRelease(t, lease)
-		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
-			t.Errorf("SET NX after the release: %v", got)
-		}
+		assert.Equal(t, setNX(), "OK", "after the release")
+
 		result := acquireAsync(t.Context(), lock)
-		redistest.WaitFor(t, "the waiter is in the line", func() bool { return redis.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
-		redis.Do(t, "DEL", "orders") // by its holder, without a wake-up
+		redistest.WaitFor(t, "the waiter is queued", func() bool { return redis.exists(t, "{orders}:lk-line") })
+		redis.Do(t, "DEL", "orders") // a plain client releases without a notification
 		got := receiveOrFail(t, "the waiter", result)
 		require.NoError(t, got.err)
 		mustRelease(t, got.lease)
 	})
 }
 
-// foreign has many kinds of keys that Lockkeeper did not write.
-var foreign = map[string][]string{
+// foreignKeyCommands holds commands that create keys that Lockkeeper did not write.
+var foreignKeyCommands = map[string][]string{
 	"empty":          {"SET", ordersKey, ""},
 	"token":          {"SET", ordersKey, "4a7d1ed414474e4033ac29ccb8653d9b"},
 	"mark only":      {"SET", ordersKey, "lk1:"},
@@ -69,92 +61,64 @@ var foreign = map[string][]string{
 	"sorted set":     {"ZADD", ordersKey, "1", "a"},
 	"stream":         {"XADD", ordersKey, "1-1", "a", "b"},
 	"with a TTL":     {"SET", ordersKey, "x", "PX", "60000"},
-	"ours, by shape": {"SET", ordersKey, "lk1:x:5:6:y"}, // looks like a lock of Lockkeeper, but has another owner
+	"ours, by shape": {"SET", ordersKey, "lk1:x:5:6:y"}, // a valid lock value with another owner
 }
 
-// No call deletes, renews or changes a foreign key. The exception is Break with the fence that the key shows.
+// No call deletes, renews or changes a foreign key, except Break with the key's own fencing token.
 func TestForeignValuesAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for name, command := range foreign {
+	for name, command := range foreignKeyCommands {
 		runOnEmptyServer(t, name, server, func(t *testing.T, redis *realRedis) {
 			client := newClient(t, redis.conn, lockkeeper.Config{TTL: time.Second})
 			lock := client.Mutex("orders")
-			lease := mustTry(t, lock) // and lose it to the foreign value
+			lease := mustTry(t, lock) // about to be overwritten
 			redis.Do(t, "DEL", ordersKey)
 			redis.Do(t, command...)
-			dump, ttl := redis.Do(t, "DUMP", ordersKey), redis.ExpireTime(t, ordersKey)
-			for what, err := range useAgainst(t, client, lease) {
-				assert.NoError(t, err, what)
-				if now := redis.Do(t, "DUMP", ordersKey); !reflect.DeepEqual(now, dump) || redis.ExpireTime(t, ordersKey) != ttl {
-					t.Fatalf("%s changed it to %q, expiring at %v", what, now, redis.ExpireTime(t, ordersKey))
-				}
+			dump := redis.Do(t, "DUMP", ordersKey)
+			expiry := redis.ExpireTime(t, ordersKey)
+			checkCall := func(method string, err, want error) {
+				t.Helper()
+				assert.ErrorIs(t, err, want, method)
+				require.Equal(t, redis.Do(t, "DUMP", ordersKey), dump, method)
+				require.Equal(t, redis.ExpireTime(t, ordersKey), expiry, method)
 			}
+
+			ctx := t.Context()
+			checkCall("Try", errOf(lock.Try(ctx)), lockkeeper.ErrHeld)
+			checkCall("RaiseFence", lease.RaiseFence(ctx, 5), lockkeeper.ErrLost)
+			checkCall("Extend", lease.Extend(ctx, time.Minute), lockkeeper.ErrLost)
+			checkCall("Release", lease.Release(ctx), lockkeeper.ErrLost)
+			checkCall("Acquire", errOf(lock.Acquire(withTimeout(t, 300*ms))), lockkeeper.ErrHeld)
+			checkCall("Break", client.Break(ctx, "orders", lease.Fence()), lockkeeper.ErrHeld)
+			checkCall("Break with the timestamp as token", client.Break(ctx, "orders", 6), lockkeeper.ErrHeld)
+			state, err := client.Inspect(ctx, "orders")
+			checkCall("Inspect", err, nil)
+			assert.True(t, state.Held, "a foreign key must count as held")
+			checkCall("Close", client.Close(ctx), nil)
 		})
 	}
 }
 
-// useAgainst makes every call on a foreign value, and yields what went wrong with each.
-func useAgainst(t *testing.T, client *lockkeeper.Client, lease *lockkeeper.Lease) func(func(string, error) bool) {
-	lock := client.Mutex("orders")
-	want := func(err, target error) error {
-		if errors.Is(err, target) {
-			return nil
-		}
-		return fmt.Errorf("got %w, want %w", err, target)
-	}
-	steps := []struct {
-		name string
-		run  func() error
-	}{
-		{"try", func() error { _, err := lock.Try(t.Context()); return want(err, lockkeeper.ErrHeld) }},
-		{"raise", func() error { return want(lease.RaiseFence(t.Context(), 5), lockkeeper.ErrLost) }},
-		{"extend", func() error { return want(lease.Extend(t.Context(), time.Minute), lockkeeper.ErrLost) }},
-		{"release", func() error { return want(lease.Release(t.Context()), lockkeeper.ErrLost) }},
-		{"acquire", func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), 300*ms)
-			defer cancel()
-			_, err := lock.Acquire(ctx)
-			return want(err, lockkeeper.ErrHeld)
-		}},
-		{"break", func() error { return want(client.Break(t.Context(), "orders", lease.Fence()), lockkeeper.ErrHeld) }},
-		{"break 6", func() error { return want(client.Break(t.Context(), "orders", 6), lockkeeper.ErrHeld) }},
-		{"inspect", func() error {
-			state, err := client.Inspect(t.Context(), "orders")
-			if err == nil && !state.Held {
-				err = errors.New("the lock does not count as held")
-			}
-			return err
-		}},
-		{"close", func() error { return client.Close(t.Context()) }},
-	}
-	return func(yield func(string, error) bool) {
-		for _, step := range steps {
-			if !yield(step.name, step.run()) {
-				return
-			}
-		}
-	}
-}
-
-// Break with the fence that a foreign value seems to have does not delete it either.
+// Break does not delete a malformed value, even if it appears to contain the right fencing token.
 func TestBreakLeavesForeignValuesAlone(t *testing.T) {
 	withRedis(t, func(t *testing.T, redis *realRedis) {
 		client := newClient(t, redis.conn, lockkeeper.Config{})
-		for name, command := range foreign {
+		for name, command := range foreignKeyCommands {
 			redis.Do(t, "DEL", ordersKey)
 			redis.Do(t, command...)
+
 			err := client.Break(t.Context(), "orders", 5)
+
 			if name == "ours, by shape" {
-				if err != nil || redis.exists(t, ordersKey) {
-					t.Errorf("%s: %v", name, err)
-				}
+				assert.NoError(t, err, name)
+				assert.False(t, redis.exists(t, ordersKey), "a valid value must be deleted")
 				continue
 			}
 			var held *lockkeeper.HeldError
-			if !errors.As(err, &held) || !held.Holder.Foreign || !redis.exists(t, ordersKey) {
-				t.Errorf("%s: %v, %+v", name, err, held)
-			}
+			require.True(t, errors.As(err, &held), "want a *HeldError", name, err)
+			assert.True(t, held.Holder.Foreign, "want a foreign holder", name, held)
+			assert.True(t, redis.exists(t, ordersKey), "the key must be kept", name)
 		}
 	})
 }

@@ -1,27 +1,31 @@
 package lockkeeper
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// The place of a call gets the lock after the call's context has ended, and before the call has left.
+// A queue position is granted after its call was canceled, but before the call has left. The grant may go to the
+// second call if that has the same label, but never to the third.
 func TestGrantOfACallThatHasGivenUpOvertakesNoCall(t *testing.T) {
 	ended := make(chan struct{})
 	close(ended)
 	for secondLabel, want := range map[string]int{"same": 1, "other": 0} {
-		var q sharerQueue
+		var queue sharerQueue
 		var calls []*call
 		for _, label := range []string{"same", secondLabel, "same"} {
-			a := &queuedCall{call: call{lock: &Lock{kind: core.Kind{Label: label}}, ready: make(chan struct{})}}
-			q.calls.PushBack(a)
-			calls = append(calls, &a.call)
+			queued := &queuedCall{call: call{lock: &Lock{kind: core.Kind{Label: label}}, ready: make(chan struct{})}}
+			queue.calls.PushBack(queued)
+			calls = append(calls, &queued.call)
 		}
 		calls[0].ctxDone = ended
 		position := &sharerPosition{call: calls[0], waiter: &core.Waiter{Kind: calls[0].lock.kind}}
-		if q.nextCall(position) != calls[want] {
-			t.Errorf("the second call has the label %q, and call %d does not get the grant", secondLabel, want)
-		}
+
+		got := queue.nextCall(position)
+
+		assert.Equal(t, slices.Index(calls, got), want, "label of the second call: "+secondLabel)
 	}
 }
