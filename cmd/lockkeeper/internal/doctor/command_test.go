@@ -17,87 +17,108 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// diagnose runs the doctor and returns its report. Tests must ignore the findings about latency, stalls and
-// clocks, because the machine may be busy.
+// diagnose runs doctor, checks its exit code and returns its report. Findings about latency, stalls and clocks
+// are unreliable on a busy host.
 func diagnose(t *testing.T, code int, args ...string) *doctor.Report {
 	t.Helper()
 	r := clitest.Run(t, append([]string{"doctor", "--json"}, args...)...)
 	r.Assert(t, code, "", "")
-	if r.Stderr != "" {
-		t.Errorf("%q: on standard error: %s", args, r.Stderr)
-	}
+	assert.Equal(t, r.Stderr, "", args)
+
 	report := &doctor.Report{}
 	require.NoError(t, json.Unmarshal([]byte(r.Stdout), report), r.Stdout)
 	return report
 }
 
-// wantFinding fails the test if the check has no finding with this level and text.
-func wantFinding(t *testing.T, r *doctor.Report, check string, level doctor.Level, text string) {
+// assertFinding checks that a check has a finding with this level that contains text.
+func assertFinding(t *testing.T, r *doctor.Report, check string, level doctor.Level, text string) {
 	t.Helper()
 	for _, f := range r.Findings {
-		if f.Check == check && f.Level == level && strings.Contains(f.What+"\n"+f.Why+"\n"+strings.Join(f.Commands, "\n"), text) {
+		all := f.What + "\n" + f.Why + "\n" + strings.Join(f.Commands, "\n")
+		if f.Check == check && f.Level == level && strings.Contains(all, text) {
 			return
 		}
 	}
-	t.Errorf("no %s of the check %s with %q in %+v", level, check, text, r.Findings)
+	t.Errorf("got %+v, want a %s finding from check %s that contains %q", r.Findings, level, check, text)
 }
 
-// wantWell fails the test if a check reports a problem, except for some checks.
-func wantWell(t *testing.T, r *doctor.Report, except ...string) {
+// assertHealthy checks that all checks pass, except for the given ones and those that depend on timing.
+func assertHealthy(t *testing.T, r *doctor.Report, except ...string) {
 	t.Helper()
 	except = append(except, "latency", "stalls", "clock")
 	for _, f := range r.Findings {
-		if f.Level != doctor.OK && !slices.Contains(except, f.Check) {
-			t.Errorf("%+v", f)
+		if !slices.Contains(except, f.Check) {
+			assert.Equal(t, f.Level, doctor.OK, f)
 		}
 	}
 }
 
-func TestDoctor(t *testing.T) {
-	t.Parallel()
-	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	wantWell(t, diagnose(t, cli.ExitOK, "--redis", server.URL(), "--schedule"))
-	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitOK, "\nverdict  ", "")
-	if n := server.Do(t, "DBSIZE"); n != int64(0) {
-		t.Errorf("%d keys are left", n)
-	}
-
-	for _, setting := range []string{
-		"appendonly no", "maxmemory 100mb", "maxmemory-policy allkeys-lru", "min-replicas-to-write 2", "timeout 1", "tcp-keepalive 0",
-		"lua-time-limit 0", "maxclients 5", "client-output-buffer-limit pubsub 1000 0 0",
-	} {
-		name, value, _ := strings.Cut(setting, " ")
-		server.Do(t, "CONFIG", "SET", name, value)
-	}
-	r := diagnose(t, cli.ExitFailed, "--redis", server.URL())
-	wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
-	wantFinding(t, r, "eviction", doctor.Serious, "CONFIG SET maxmemory-policy noeviction")
-	if !redistest.IsRedis6(t) { // its scripts ignore min-replicas-to-write
-		wantFinding(t, r, "replicas", doctor.Serious, "requires 2 replicas but has 0")
-	}
-	wantFinding(t, r, "connections", doctor.Warning, "idle for 1 s")
-	wantFinding(t, r, "subscriptions", doctor.Warning, "tcp-keepalive 0")
-	wantFinding(t, r, "subscriptions", doctor.Warning, "1000 bytes")
-	wantFinding(t, r, "scripts", doctor.Warning, "can't be killed")
-	assert.Equal(t, r.Verdict, doctor.Serious)
-	assert.Equal(t, r.Findings[0].Level, doctor.Serious)
-	if text := clitest.Run(t, "doctor", "--redis", server.URL()); text.Code != cli.ExitFailed || text.Stderr != "" || strings.Contains(text.Stdout, "\x1b") {
-		t.Errorf("as text: %+v", text)
-	}
-}
-
-func TestDoctorOfReplicas(t *testing.T) {
-	t.Parallel()
-	primary := redistest.Start(t, redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
+// startReplica starts a replica of primary and waits until it is online.
+func startReplica(t *testing.T, primary *redistest.Server) *redistest.Server {
+	t.Helper()
 	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(primary.Port())))
-	redistest.WaitFor(t, "the replica follows", func() bool {
+	redistest.WaitFor(t, "the replica is online", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
+	return replica
+}
+
+// permissionsOf returns the permissions that a printed ACL rule grants.
+func permissionsOf(rule string) []string {
+	const headerWords = 5 // from ACL SETUSER to the password
+	return strings.Fields(rule)[headerWords:]
+}
+
+func TestDoctorReportsUnsafeSettings(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	assertHealthy(t, diagnose(t, cli.ExitOK, "--redis", server.URL(), "--schedule"))
+	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitOK, "\nverdict  ", "")
+	assert.Equal[any](t, server.Do(t, "DBSIZE"), int64(0), "doctor must delete its test keys")
+
+	server.Do(t, "CONFIG", "SET", "appendonly", "no")
+	server.Do(t, "CONFIG", "SET", "maxmemory", "100mb")
+	server.Do(t, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+	server.Do(t, "CONFIG", "SET", "min-replicas-to-write", "2")
+	server.Do(t, "CONFIG", "SET", "timeout", "1")
+	server.Do(t, "CONFIG", "SET", "tcp-keepalive", "0")
+	server.Do(t, "CONFIG", "SET", "lua-time-limit", "0")
+	server.Do(t, "CONFIG", "SET", "maxclients", "5")
+	server.Do(t, "CONFIG", "SET", "client-output-buffer-limit", "pubsub 1000 0 0")
+
+	report := diagnose(t, cli.ExitFailed, "--redis", server.URL())
+	assertFinding(t, report, "persistence", doctor.Warning, "loses everything")
+	assertFinding(t, report, "eviction", doctor.Serious, "CONFIG SET maxmemory-policy noeviction")
 	if !redistest.IsRedis6(t) { // its scripts ignore min-replicas-to-write
-		wantFinding(t, diagnose(t, cli.ExitOK, "--redis", primary.URL()), "replicas", doctor.Warning, "CONFIG SET min-replicas-to-write 1")
+		assertFinding(t, report, "replicas", doctor.Serious, "requires 2 replicas but has 0")
 	}
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", primary.URL(), "--replicas", "2"), "lock", doctor.Serious, "of 2 replicas have the lock")
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", replica.URL()), "role", doctor.Serious, "lockkeeper doctor --redis "+primary.URL())
+	assertFinding(t, report, "connections", doctor.Warning, "idle for 1 s")
+	assertFinding(t, report, "subscriptions", doctor.Warning, "tcp-keepalive 0")
+	assertFinding(t, report, "subscriptions", doctor.Warning, "1000 bytes")
+	assertFinding(t, report, "scripts", doctor.Warning, "can't be killed")
+
+	assert.Equal(t, report.Verdict, doctor.Serious)
+	assert.Equal(t, report.Findings[0].Level, doctor.Serious)
+
+	text := clitest.Run(t, "doctor", "--redis", server.URL())
+	assert.Equal(t, text.Code, cli.ExitFailed)
+	assert.Equal(t, text.Stderr, "")
+	assert.NotContains(t, text.Stdout, "\x1b", "colors require a terminal")
+}
+
+func TestDoctorReportsReplicationProblems(t *testing.T) {
+	t.Parallel()
+	primary := redistest.Start(t, redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
+	replica := startReplica(t, primary)
+
+	if !redistest.IsRedis6(t) { // its scripts ignore min-replicas-to-write
+		report := diagnose(t, cli.ExitOK, "--redis", primary.URL())
+		assertFinding(t, report, "replicas", doctor.Warning, "CONFIG SET min-replicas-to-write 1")
+	}
+	report := diagnose(t, cli.ExitFailed, "--redis", primary.URL(), "--replicas", "2")
+	assertFinding(t, report, "lock", doctor.Serious, "of 2 replicas have the lock")
+	report = diagnose(t, cli.ExitFailed, "--redis", replica.URL())
+	assertFinding(t, report, "role", doctor.Serious, "lockkeeper doctor --redis "+primary.URL())
 }
 
 // Without ASKING, a client can't renew a lock whose hash slot is migrating.
@@ -105,10 +126,10 @@ func TestClusterRuleAllowsAsking(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
 	server.Do(t, "CLUSTER", "ADDSLOTS", "0") // enough for the client to find the node
-	r := diagnose(t, cli.ExitFailed, "--redis", clitest.ClusterURL(server))
-	if !strings.Contains(r.Rule, " +asking ") {
-		t.Errorf("got the rule %q, want one with +asking", r.Rule)
-	}
+
+	report := diagnose(t, cli.ExitFailed, "--redis", clitest.ClusterURL(server))
+
+	assert.Contains(t, report.Rule, " +asking ")
 }
 
 func TestDoctorWarnsIfAskingIsDenied(t *testing.T) {
@@ -118,214 +139,273 @@ func TestDoctorWarnsIfAskingIsDenied(t *testing.T) {
 
 	report := diagnose(t, cli.ExitOK, "--redis", clitest.ClusterURL(node))
 
-	wantFinding(t, report, "rights", doctor.Warning, "ACL SETUSER default +asking")
+	assertFinding(t, report, "rights", doctor.Warning, "ACL SETUSER default +asking")
 }
 
-func TestDoctorOfACluster(t *testing.T) {
+func TestDoctorReportsClusterWithoutSlots(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
-	r := diagnose(t, cli.ExitFailed, "--redis", server.URL())
-	wantFinding(t, r, "cluster", doctor.Serious, "serves 0 of its 16384 slots (state fail)")
-	wantFinding(t, r, "lock", doctor.Serious, "CLUSTERDOWN")
-	wantWell(t, r, "cluster", "lock", "persistence", "failover")
+
+	report := diagnose(t, cli.ExitFailed, "--redis", server.URL())
+
+	assertFinding(t, report, "cluster", doctor.Serious, "serves 0 of its 16384 slots (state fail)")
+	assertFinding(t, report, "lock", doctor.Serious, "CLUSTERDOWN")
+	assertHealthy(t, report, "cluster", "lock", "persistence", "failover")
 }
 
-// TestDoctorOfRights: a user with the least rights lacks none, and the doctor says what it could not read.
-// For a user who lacks some, the doctor prints the commands that grant them.
-func TestDoctorOfRights(t *testing.T) {
+// A least-privilege user passes, with a note about unreadable settings. If permissions are missing, the printed
+// commands grant them.
+func TestDoctorPrintsGrantsForMissingPermissions(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always")).Migrate()
-	least := clitest.MinimalPermissions(t)
-	locks := diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, env.Server, least...))
-	wantWell(t, locks, "settings")
-	wantFinding(t, locks, "settings", doctor.Note, "CONFIG was denied")
-	wantFinding(t, locks, "rights", doctor.OK, "has all required permissions")
+	minimal := clitest.MinimalPermissions(t)
 
-	url := clitest.CreateUser(t, env.Server, slices.DeleteFunc(slices.Clone(least), func(r string) bool { return r == "+zadd" || r == "+info" })...)
+	locks := diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, env.Server, minimal...))
+	assertHealthy(t, locks, "settings")
+	assertFinding(t, locks, "settings", doctor.Note, "CONFIG was denied")
+	assertFinding(t, locks, "rights", doctor.OK, "has all required permissions")
+
+	tooFew := slices.DeleteFunc(slices.Clone(minimal), func(p string) bool { return p == "+zadd" || p == "+info" })
+	url := clitest.CreateUser(t, env.Server, tooFew...)
 	args := []string{"--redis", url, "-f", env.File, "--schedule"}
-	lacks := diagnose(t, cli.ExitFailed, args...)
-	wantFinding(t, lacks, "rights", doctor.Serious, "ACL SETUSER locks ~player:* ~tags:* +zadd +dbsize")
-	wantFinding(t, lacks, "rights", doctor.Warning, "ACL SETUSER locks +info")
-	for _, f := range lacks.Findings {
+	deniedReport := diagnose(t, cli.ExitFailed, args...)
+	assertFinding(t, deniedReport, "rights", doctor.Serious, "ACL SETUSER locks ~player:* ~tags:* +zadd +dbsize")
+	assertFinding(t, deniedReport, "rights", doctor.Warning, "ACL SETUSER locks +info")
+
+	for _, f := range deniedReport.Findings {
 		if f.Check == "rights" {
 			env.Server.Do(t, strings.Fields(f.Commands[0])...)
 		}
 	}
-	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
+	assertFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
 
 	env.Server.Do(t, "ACL", "SETUSER", "locks", "reset", "on", ">pw")
-	env.Server.Do(t, strings.Fields(strings.Replace(lacks.Rule, ">PASSWORD", ">pw", 1))...)
-	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
+	env.Server.Do(t, strings.Fields(strings.Replace(deniedReport.Rule, ">PASSWORD", ">pw", 1))...)
+	assertFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
 
 	env.Server.Do(t, "ACL", "SETUSER", "locks", "-eval")
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "rights", doctor.Serious, "lacks +eval")
+	assertFinding(t, diagnose(t, cli.ExitFailed, args...), "rights", doctor.Serious, "lacks +eval")
 	env.Server.Do(t, "ACL", "SETUSER", "locks", "+eval", "-select")
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url+"/3"), "rights", doctor.Serious, "lacks +select")
+	assertFinding(t, diagnose(t, cli.ExitFailed, "--redis", url+"/3"), "rights", doctor.Serious, "lacks +select")
 }
 
-func TestDoctorOfKeys(t *testing.T) {
+func TestDoctorReportsProblemKeys(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for _, command := range []string{
-		"SET lockkeeper:good lk1:a.b:5:6:me PX 60000", "SET lockkeeper:forever somebody", "HSET lockkeeper:cart a b", "SET other x",
-		"SET {lockkeeper:good}:lk-fence 9000000000000000 PX 60000", "LPUSH {lockkeeper:good}:lk-line x",
-		"ZADD lockkeeper:flush:{old}:dirty 1700000000000000 player:1", "HSET lockkeeper:flush:{old}:versions player:1 5U",
-		"SET lockkeeper:flush:{new} x PX 60000", "ZADD lockkeeper:flush:{new}:dirty 1700000000000000 player:1",
+		"SET other x",
+		"SET lockkeeper:good lk1:a.b:5:6:me PX 60000",
+		"SET lockkeeper:forever somebody",                          // no TTL
+		"HSET lockkeeper:cart a b",                                 // wrong type
+		"LPUSH {lockkeeper:good}:lk-line x",                        // wrong type
+		"SET {lockkeeper:good}:lk-fence 9000000000000000 PX 60000", // far in the future
+
+		// Both jobs have a pending change, but only "new" has a worker.
+		"ZADD lockkeeper:flush:{old}:dirty 1700000000000000 player:1",
+		"HSET lockkeeper:flush:{old}:versions player:1 5U",
+		"SET lockkeeper:flush:{new} x PX 60000",
+		"ZADD lockkeeper:flush:{new}:dirty 1700000000000000 player:1",
 	} {
 		server.Do(t, strings.Fields(command)...)
 	}
-	r := diagnose(t, cli.ExitOK, "--redis", server.URL())
-	wantFinding(t, r, "keys", doctor.Warning, `1 lock has no TTL: "lockkeeper:forever"`)
-	wantFinding(t, r, "keys", doctor.Warning, `"lockkeeper:cart"`)
-	wantFinding(t, r, "keys", doctor.Warning, `"{lockkeeper:good}:lk-line"`)
-	wantFinding(t, r, "keys", doctor.Warning, "flush job old has no worker and 1 pending change")
-	wantFinding(t, r, "clock", doctor.Warning, "a stored fencing token is")
-	for _, f := range r.Findings {
-		assert.NotContains(t, f.What, "flush job new", f)
+
+	report := diagnose(t, cli.ExitOK, "--redis", server.URL())
+	assertFinding(t, report, "keys", doctor.Warning, `1 lock has no TTL: "lockkeeper:forever"`)
+	assertFinding(t, report, "keys", doctor.Warning, `"lockkeeper:cart"`)
+	assertFinding(t, report, "keys", doctor.Warning, `"{lockkeeper:good}:lk-line"`)
+	assertFinding(t, report, "keys", doctor.Warning, "flush job old has no worker and 1 pending change")
+	assertFinding(t, report, "clock", doctor.Warning, "a stored fencing token is")
+	for _, f := range report.Findings {
+		assert.NotContains(t, f.What, "flush job new", "this job has a worker")
 	}
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, server, clitest.MinimalPermissions(t)...)), "keys", doctor.Warning, `"lockkeeper:cart"`)
+
+	restrictedURL := clitest.CreateUser(t, server, clitest.MinimalPermissions(t)...)
+	assertFinding(t, diagnose(t, cli.ExitOK, "--redis", restrictedURL), "keys", doctor.Warning, `"lockkeeper:cart"`)
+
 	server.Do(t, "FLUSHALL")
 	server.Do(t, "HSET", "lockkeeper:gocron:{short}:last", "by", "somebody", "at", "1700000000000")
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL()), "keys", doctor.OK, "no problems found in 1 key")
+	assertFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL()), "keys", doctor.OK, "no problems found in 1 key")
+
 	server.Do(t, "FLUSHALL")
 	server.Do(t, "SET", "mine", "x")
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL(), "--prefix", ""), "keys", doctor.OK, "no problems found in 1 key")
+	report = diagnose(t, cli.ExitOK, "--redis", server.URL(), "--prefix", "")
+	assertFinding(t, report, "keys", doctor.OK, "no problems found in 1 key")
 }
 
-func TestDoctorOfADatabase(t *testing.T) {
+func TestDoctorReportsDatabaseProblems(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	args := []string{"--redis", env.Server.URL(), "-f", env.File}
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "no such file; to create it, run lockkeeper flush migrate -f ")
+	report := diagnose(t, cli.ExitFailed, args...)
+	assertFinding(t, report, "database", doctor.Serious, "no such file; to create it, run lockkeeper flush migrate -f ")
+
 	env.Migrate()
-	r := diagnose(t, cli.ExitOK, args...)
-	wantWell(t, r)
-	wantFinding(t, r, "database", doctor.OK, "SQLite 3.")
+	report = diagnose(t, cli.ExitOK, args...)
+	assertHealthy(t, report)
+	assertFinding(t, report, "database", doctor.OK, "SQLite 3.")
+
 	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
 	worker.SignalAndWait(syscall.SIGTERM)
 	env.Server.Do(t, "FLUSHALL")
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "lockkeeper flush load --dry-run -f ")
+	report = diagnose(t, cli.ExitFailed, args...)
+	assertFinding(t, report, "database", doctor.Serious, "lockkeeper flush load --dry-run -f ")
+
 	env.Flush("load").Assert(t, cli.ExitOK, "", "")
 	env.Server.Do(t, "SADD", "{lockkeeper:7}:flush:players:lk-load:ID", "the member of a key that a load builds")
-	wantWell(t, diagnose(t, cli.ExitOK, args...))
+	assertHealthy(t, diagnose(t, cli.ExitOK, args...))
+
 	env.Server.Do(t, "HSET", "lockkeeper:flush:{players}:control", "database", "ANOTHER")
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "ANOTHER")
+	assertFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "ANOTHER")
+
 	env.Exec("DROP TABLE tag")
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "table tag does not fit")
+	assertFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "table tag does not fit")
+
 	env.Exec("DROP TABLE lockkeeper_fence")
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "lockkeeper_fence")
+	assertFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "lockkeeper_fence")
 }
 
-// TestDoctorOfADisabledCommand: the doctor names the command that run lacks.
-func TestDoctorOfADisabledCommand(t *testing.T) {
+func TestDoctorNamesDisabledCommand(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--rename-command", "EVALSHA", ""))
 	wantError := "unknown command 'evalsha'"
 	if redistest.IsRedis6(t) {
 		wantError = "unknown command `evalsha`"
 	}
+
 	clitest.Run(t, "run", "report", "--redis", server.URL(), "--", "true").Assert(t, cli.ExitUnavailable, "", wantError)
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", server.URL()), "rights", doctor.Serious, "this server does not provide EVALSHA (disabled, renamed")
+	report := diagnose(t, cli.ExitFailed, "--redis", server.URL())
+	assertFinding(t, report, "rights", doctor.Serious, "this server does not provide EVALSHA (disabled, renamed")
 }
 
-// TestDoctorOfASchedule: with the file of a schedule, the doctor checks the rights of schedules.
-func TestDoctorOfASchedule(t *testing.T) {
+func TestDoctorChecksSchedulerPermissions(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	url := clitest.CreateUser(t, server, clitest.MinimalPermissions(t)...)
 	nightly := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs: [{name: report, every: 1h, run: [report]}]\n")
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "-f", nightly), "rights", doctor.Serious, "lacks +hgetall +hexists +hincrby")
-	server.Do(t, append([]string{"ACL", "SETUSER", "locks"}, strings.Fields("+hgetall +hexists +hincrby +lpush +ltrim +lrange")...)...)
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "-f", nightly), "rights", doctor.OK, "has all required permissions")
+
+	report := diagnose(t, cli.ExitFailed, "--redis", url, "-f", nightly)
+	assertFinding(t, report, "rights", doctor.Serious, "lacks +hgetall +hexists +hincrby")
+
+	server.Do(t, "ACL", "SETUSER", "locks", "+hgetall", "+hexists", "+hincrby", "+lpush", "+ltrim", "+lrange")
+	report = diagnose(t, cli.ExitOK, "--redis", url, "-f", nightly)
+	assertFinding(t, report, "rights", doctor.OK, "has all required permissions")
 
 	crontab := clitest.WriteFile(t, "nightly", "CRON_TZ=UTC\n30 2 * * * /usr/bin/report\n")
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "--crontab", crontab), "rights", doctor.OK, "has all required permissions")
+	report = diagnose(t, cli.ExitOK, "--redis", url, "--crontab", crontab)
+	assertFinding(t, report, "rights", doctor.OK, "has all required permissions")
+
 	server.Do(t, "ACL", "SETUSER", "locks", "-hgetall")
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "--crontab", crontab), "rights", doctor.Serious, "lacks +hgetall")
-	clitest.Run(t, "doctor", "-f", crontab).Assert(t, cli.ExitUsage, "", "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab")
-	clitest.Run(t, "doctor", "--crontab", clitest.WriteFile(t, "system", "CRON_TZ=UTC\n30 2 * * *\n")).Assert(t, cli.ExitUsage, "", ":2:1: expected NAME=value, or ")
+	report = diagnose(t, cli.ExitFailed, "--redis", url, "--crontab", crontab)
+	assertFinding(t, report, "rights", doctor.Serious, "lacks +hgetall")
+
+	const wrongFlag = "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab"
+	clitest.Run(t, "doctor", "-f", crontab).Assert(t, cli.ExitUsage, "", wrongFlag)
+
+	noCommand := clitest.WriteFile(t, "system", "CRON_TZ=UTC\n30 2 * * *\n")
+	clitest.Run(t, "doctor", "--crontab", noCommand).Assert(t, cli.ExitUsage, "", ":2:1: expected NAME=value, or ")
 
 	bad := clitest.WriteFile(t, "bad.yaml", "schedule: nightly\njobs: [{name: report, run: [report]}]\n")
-	clitest.Run(t, "doctor", "-f", bad).Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":2:")
+	clitest.Run(t, "doctor", "-f", bad).
+		Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":2:")
 }
 
-func TestDoctorUnreachable(t *testing.T) {
+func TestDoctorExplainsConnectionErrors(t *testing.T) {
 	t.Parallel()
-	clitest.Run(t, "doctor").Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
+	clitest.Run(t, "doctor").
+		Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
+
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
-	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "NOAUTH Authentication required; set LOCKKEEPER_REDIS_PASSWORD\n")
-	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Assert(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
-	r := diagnose(t, cli.ExitOK, "--redis", "redis://:secret@"+server.Addr())
-	wantFinding(t, r, "password", doctor.OK, "Redis requires a password")
-	assert.NotContains(t, fmt.Sprint(r), "secret", "the report has the password")
+	clitest.Run(t, "doctor", "--redis", server.URL()).
+		Assert(t, cli.ExitUnavailable, "", "NOAUTH Authentication required; set LOCKKEEPER_REDIS_PASSWORD\n")
+	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").
+		Assert(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
+
+	report := diagnose(t, cli.ExitOK, "--redis", "redis://:secret@"+server.Addr())
+	assertFinding(t, report, "password", doctor.OK, "Redis requires a password")
+	assert.NotContains(t, fmt.Sprint(report), "secret", "the report must not reveal the password")
+
 	server.Pause()
 	defer server.Resume()
-	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
+	clitest.Run(t, "doctor", "--redis", server.URL()).
+		Assert(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }
 
-// TestDoctorOfTLS: the error names the mistake if only the client or only the server uses TLS.
-func TestDoctorOfTLS(t *testing.T) {
+func TestDoctorExplainsTLSMismatch(t *testing.T) {
 	t.Parallel()
 	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
-	_, _ = x509.SystemCertPool() // loads the certificates now: on a busy machine, that can take as long as a request may
+	_, _ = x509.SystemCertPool() // load the certificates now, because on a busy host that can exceed the request timeout
+
 	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Assert(t, cli.ExitUnavailable, "", "rediss")
-	clitest.Run(t, "doctor", "--redis", secure.URL()).Assert(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
-	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Assert(t, cli.ExitUnavailable, "", "the server does not support TLS: use redis instead of rediss in the URL")
+	clitest.Run(t, "doctor", "--redis", secure.URL()).
+		Assert(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
+	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).
+		Assert(t, cli.ExitUnavailable, "", "the server does not support TLS: use redis instead of rediss in the URL")
 }
 
-// TestWaitingCommandNamesTheWayOut: the log of a command that waits has the doctor's advice.
-func TestWaitingCommandNamesTheWayOut(t *testing.T) {
+// A command that keeps retrying its connection logs the same advice as doctor.
+func TestWaitingCommandLogsTLSAdvice(t *testing.T) {
 	t.Parallel()
 	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
-	for url, advice := range map[string]string{
-		"redis://" + secure.Addr():                     "use rediss instead",
-		"redis-cluster://" + secure.Addr():             "use rediss instead",
-		"rediss://" + plain.Addr():                     "use redis instead",
-		secure.URL():                                   "with --redis-ca-file (for self-signed certificates, see docs/operations/redis.md#tls)",
-		"rediss-sentinel://" + secure.Addr() + "/main": "its CA certificate with --redis-ca-file",
-	} {
+
+	assertAdvice := func(url, advice string) {
+		t.Helper()
 		clitest.Start(t, nil, "run", "report", "--redis", url, "--", "true").WaitForLog(advice)
 	}
+
+	assertAdvice("redis://"+secure.Addr(), "use rediss instead")
+	assertAdvice("redis-cluster://"+secure.Addr(), "use rediss instead")
+	assertAdvice("rediss://"+plain.Addr(), "use redis instead")
+	assertAdvice(secure.URL(), "with --redis-ca-file (for self-signed certificates, see docs/operations/redis.md#tls)")
+	assertAdvice("rediss-sentinel://"+secure.Addr()+"/main", "its CA certificate with --redis-ca-file")
 }
 
-// TestDoctorOfAReader: a user who may only read gets a report, and the doctor advises nothing that it could not try.
-func TestDoctorOfAReader(t *testing.T) {
+func TestDoctorWorksWithoutWritePermissions(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for _, lacks := range []string{"-@write", "-set", "-del"} {
-		r := diagnose(t, cli.ExitFailed, "--redis", clitest.CreateUser(t, server, "~*", "&*", "+@all", lacks))
-		wantFinding(t, r, "lock", doctor.Note, "could not test locking or the failover pause")
-		wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
-		if said := fmt.Sprint(r); strings.Contains(said, "--failover-pause") || server.Do(t, "DBSIZE") != int64(0) {
-			t.Errorf("with %s, the keys are %q, and the doctor says %s", lacks, server.Do(t, "KEYS", "*"), said)
-		}
+
+	for _, denied := range []string{"-@write", "-set", "-del"} {
+		t.Run(denied, func(t *testing.T) {
+			report := diagnose(t, cli.ExitFailed, "--redis", clitest.CreateUser(t, server, "~*", "&*", "+@all", denied))
+
+			assertFinding(t, report, "lock", doctor.Note, "could not test locking or the failover pause")
+			assertFinding(t, report, "persistence", doctor.Warning, "loses everything")
+			assert.NotContains(t, fmt.Sprint(report), "--failover-pause", "doctor must not recommend an untested flag")
+			assert.Equal[any](t, server.Do(t, "DBSIZE"), int64(0), server.Do(t, "KEYS", "*"))
+		})
 	}
 }
 
-func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
+func TestDoctorAdvisesResumeIfAllMappingsUseTake(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	env.Server.Do(t, "SET", "likes:1", "5")
-	env.Server.Do(t, "SAVE") // the restart brings this entry back, and none of the job's own keys
+	env.Server.Do(t, "SAVE") // the restart restores this entry, but none of the job's own keys
+
 	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
 	worker.SignalAndWait(syscall.SIGTERM)
 	env.Server.Restart()
-	r := diagnose(t, cli.ExitFailed, "--redis", env.Server.URL(), "-f", env.File)
-	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
-	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush status -f "+env.File+" --redis "+env.Server.URL())
+
+	report := diagnose(t, cli.ExitFailed, "--redis", env.Server.URL(), "-f", env.File)
+
+	assertFinding(t, report, "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
+	assertFinding(t, report, "database", doctor.Serious, "lockkeeper flush status -f "+env.File+" --redis "+env.Server.URL())
 }
 
 func TestDoctorLeavesStatementsToMigrate(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
-	for _, c := range [][2]string{{"post", "visible to this database user"}, {"lockkeeper_parked", "INSERT and DELETE"}} {
-		env.Exec("DROP TABLE " + c[0])
-		r := diagnose(t, cli.ExitFailed, "--redis", env.Server.URL(), "-f", env.File)
-		wantFinding(t, r, "tables", doctor.Serious, c[1])
-		if said := fmt.Sprint(r); strings.Contains(said, "CREATE TABLE") {
-			t.Errorf("without %s, the doctor says %s", c[0], said)
-		}
+
+	for _, step := range []struct{ table, want string }{
+		{table: "post", want: "visible to this database user"},
+		{table: "lockkeeper_parked", want: "INSERT and DELETE"},
+	} {
+		env.Exec("DROP TABLE " + step.table)
+
+		report := diagnose(t, cli.ExitFailed, "--redis", env.Server.URL(), "-f", env.File)
+
+		assertFinding(t, report, "tables", doctor.Serious, step.want)
+		assert.NotContains(t, fmt.Sprint(report), "CREATE TABLE", "after dropping", step.table)
 	}
 }

@@ -23,92 +23,126 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestCompare: the true difference is within the bounds, however long the requests take.
-func TestCompare(t *testing.T) {
+const clockSamples = 20
+
+func TestMeasureClockBoundsOffsetDespiteLatency(t *testing.T) {
 	t.Parallel()
+	delays := []struct{ request, reply time.Duration }{{}, {request: time.Millisecond}, {reply: time.Millisecond}}
 	synctest.Test(t, func(t *testing.T) {
 		for _, ahead := range []time.Duration{0, 3 * time.Second, -time.Hour} {
-			for _, slow := range []struct{ before, after time.Duration }{{0, 0}, {time.Millisecond, 0}, {0, time.Millisecond}} {
-				c, took := measureClock(t.Context(), 20, func(context.Context) (time.Time, error) {
-					time.Sleep(slow.before)
-					defer time.Sleep(slow.after)
+			for _, delay := range delays {
+				clock, roundTrips := measureClock(t.Context(), clockSamples, func(context.Context) (time.Time, error) {
+					time.Sleep(delay.request)
+					defer time.Sleep(delay.reply)
 					return time.Now().Add(ahead).Truncate(time.Microsecond), nil
 				})
-				off := (c.Ahead - ahead).Abs()
-				assert.True(t, c.Known, ahead)
-				assert.LessOrEqual(t, off, c.Error+time.Microsecond, ahead)
-				assert.Equal(t, c.Stepped, 0, ahead)
-				assert.NotEqual(t, len(took), 0, ahead)
+
+				note := fmt.Sprintf("%s ahead, delays %+v", ahead, delay)
+				assert.True(t, clock.Known, note)
+				assert.LessOrEqual(t, (clock.Ahead - ahead).Abs(), clock.Error+time.Microsecond, note)
+				assert.Equal(t, clock.Stepped, 0, note)
+				assert.NotEqual(t, len(roundTrips), 0, note)
 			}
 		}
-		for _, step := range []time.Duration{time.Hour, -time.Hour} {
-			asked := 0
-			c, _ := measureClock(t.Context(), 20, func(context.Context) (time.Time, error) {
-				if asked++; asked < 3 {
+	})
+}
+
+func TestMeasureClockDetectsJump(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, jump := range []time.Duration{time.Hour, -time.Hour} {
+			calls := 0
+			clock, _ := measureClock(t.Context(), clockSamples, func(context.Context) (time.Time, error) {
+				if calls++; calls < 3 {
 					return time.Now(), nil
 				}
-				return time.Now().Add(step), nil
+				return time.Now().Add(jump), nil
 			})
-			assert.GreaterOrEqual(t, c.Stepped, time.Hour-time.Minute, step)
-			assert.LessOrEqual(t, c.Stepped, time.Hour, step)
-		}
-		if c, took := measureClock(t.Context(), 20, func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }); c.Known || took != nil {
-			t.Errorf("without an answer: %+v", c)
+
+			assert.GreaterOrEqual(t, clock.Stepped, time.Hour-time.Minute, jump)
+			assert.LessOrEqual(t, clock.Stepped, time.Hour, jump)
 		}
 	})
 }
 
-func TestSure(t *testing.T) {
+func TestMeasureClockIsUnknownWithoutReply(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ ahead, most, want time.Duration }{{5, 2, 3}, {-5, 2, -3}, {1, 2, 0}, {-1, 2, 0}, {2, 2, 0}} {
-		assert.Equal(t, (Clock{Ahead: tt.ahead, Error: tt.most}).minOffset(), tt.want, tt)
+	fail := func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }
+
+	clock, roundTrips := measureClock(t.Context(), clockSamples, fail)
+
+	assert.False(t, clock.Known, clock)
+	assert.True(t, roundTrips == nil, "unexpected samples", roundTrips)
+}
+
+func TestMinOffsetDiscountsMeasurementError(t *testing.T) {
+	t.Parallel()
+	for ahead, want := range map[time.Duration]time.Duration{5: 3, -5: -3, 1: 0, -1: 0, 2: 0} {
+		assert.Equal(t, Clock{Ahead: ahead, Error: 2}.minOffset(), want, ahead)
 	}
 }
 
-func TestIsPublic(t *testing.T) {
+func TestIsPublicExcludesPrivateRanges(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]bool{
-		"8.8.8.8": true, "2001:4860:4860::8888": true, "10.1.2.3": false, "192.168.1.1": false, "100.64.0.1": false, "100.128.0.1": true,
-		"127.0.0.1": false, "::1": false, "fd00::1": false, "fe80::1": false,
-	} {
-		assert.Equal(t, isPublic(net.ParseIP(text)), want, text)
+	for _, ip := range []string{"8.8.8.8", "2001:4860:4860::8888", "100.128.0.1"} {
+		assert.True(t, isPublic(net.ParseIP(ip)), ip)
+	}
+	for _, ip := range []string{"10.1.2.3", "192.168.1.1", "100.64.0.1", "127.0.0.1", "::1", "fd00::1", "fe80::1"} {
+		assert.False(t, isPublic(net.ParseIP(ip)), ip)
 	}
 }
 
-func TestLook(t *testing.T) {
+func TestInspectCollectsFacts(t *testing.T) {
 	t.Parallel()
-	primary := redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0", "--requirepass", "pw", "--slowlog-log-slower-than", "0"))
-	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(primary.Port()), "--masterauth", "pw", "--requirepass", "pw"))
-	redistest.WaitFor(t, "the replica follows", func() bool {
+	primary := redistest.Start(t,
+		redistest.Args("--repl-diskless-sync-delay", "0", "--requirepass", "pw", "--slowlog-log-slower-than", "0"))
+	replica := redistest.Start(t,
+		redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(primary.Port()), "--masterauth", "pw", "--requirepass", "pw"))
+	redistest.WaitFor(t, "the replica is online", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
-	primary.Do(t, "EVAL", "for i = 1, 3000 do redis.call('SET', 'lockkeeper:' .. i, 'lk1:a.b:1:2:me', 'PX', 60000) end", "0")
+
+	const locks = 3000
+	const createLocks = "for i = 1, ARGV[1] do redis.call('SET', 'lockkeeper:' .. i, 'lk1:a.b:1:2:me', 'PX', 60000) end"
+	primary.Do(t, "EVAL", createLocks, "0", fmt.Sprint(locks))
 	rdb := redis.NewClient(&redis.Options{Addr: primary.Addr(), Password: "pw", MaxRetries: -1, DialerRetries: 1})
 	defer rdb.Close()
-	f, err := Inspect(t.Context(), Target{Redis: rdb, Conn: goredisconn.New(rdb), Prefix: "lockkeeper:", TTL: time.Second, Required: rights.Locks("lockkeeper:")})
+
+	f, err := Inspect(t.Context(), Target{
+		Redis: rdb, Conn: goredisconn.New(rdb), TTL: time.Second,
+		Prefix: "lockkeeper:", Required: rights.Locks("lockkeeper:"),
+	})
 	require.NoError(t, err)
-	synctest.Test(t, func(t *testing.T) { // once more, on a clock by which the replica can't be too slow
+
+	// Measure the replica again on a fake clock, so that a busy host can't cause a timeout.
+	synctest.Test(t, func(t *testing.T) {
 		_ = (&Target{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
 	})
+
 	require.Len(t, f.Replicas, 1)
 	assert.Equal(t, f.Replicas[0].Address, replica.Addr())
 	assert.Equal(t, f.Replicas[0].State, "online")
-	assert.True(t, f.Replicas[0].Clock.Known)
-	assert.True(t, f.Clock.Known)
+	assert.True(t, f.Replicas[0].Clock.Known, "the replica's clock must be measured")
+
+	assert.True(t, f.Clock.Known, "the primary's clock must be measured")
 	assert.Equal(t, f.Clock.minOffset(), 0)
 	require.NotEqual(t, f.Latency.N, 0)
 	assert.GreaterOrEqual(t, f.Latency.Max, f.Latency.Median)
 	require.NotEqual(t, f.Latency.Ping, 0)
 	assert.NotEqual(t, f.Slowest.Took, 0)
-	if f.Network != (Network{Local: true}) || f.User != "default" || len(f.Config) != len(settings) {
-		t.Errorf("network %+v, user %s, settings %q", f.Network, f.User, f.Config)
-	}
-	if k := f.Keys; !k.Known || k.Total != 3000 || k.Seen == 3000 && k.Locks != 3000 {
-		t.Errorf("keys: %+v", k)
+
+	assert.Equal(t, f.Network, Network{Local: true})
+	assert.Equal(t, f.User, "default")
+	assert.Equal(t, len(f.Config), len(settings), f.Config)
+
+	assert.True(t, f.Keys.Known, "the keys must be scanned")
+	assert.Equal(t, f.Keys.Total, locks)
+	if f.Keys.Seen == locks { // the scan can run out of time
+		assert.Equal(t, f.Keys.Locks, locks)
 	}
 }
 
-func TestDataKeys(t *testing.T) {
+func TestDataKeysReturnsACLPatterns(t *testing.T) {
 	t.Parallel()
 	for keys, want := range map[string]string{
 		"player:{id}":                "player:*",
@@ -120,13 +154,13 @@ func TestDataKeys(t *testing.T) {
 	}
 }
 
-// A keyedConn refuses scripts without keys, and sends the others to one of two servers. It ignores deadlines.
-type keyedConn struct {
+// A shardingProxy rejects scripts without keys, and routes the rest to one of two servers. It ignores deadlines.
+type shardingProxy struct {
 	lockkeeper.Conn
 	other lockkeeper.Conn
 }
 
-func (c keyedConn) Eval(_ context.Context, src string, keys, args []string) (any, error) {
+func (c shardingProxy) Eval(_ context.Context, src string, keys, args []string) (any, error) {
 	switch {
 	case len(keys) == 0:
 		return nil, lockkeeper.NewReplyError("ERR Lua scripts without any input keys are not supported.")
@@ -136,20 +170,23 @@ func (c keyedConn) Eval(_ context.Context, src string, keys, args []string) (any
 	return c.Conn.Eval(context.Background(), src, keys, args)
 }
 
-func TestLookThroughAProxy(t *testing.T) {
+func TestInspectDetectsShardingProxy(t *testing.T) {
 	t.Parallel()
 	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr(), ReadTimeout: time.Minute})
 	defer rdb.Close()
 	other := redistest.NewConn(redistest.Start(t).Addr())
 	defer other.Close()
+
 	f, err := Inspect(t.Context(), Target{
-		Redis: rdb, Conn: keyedConn{goredisconn.New(rdb), other}, Topology: cli.OneServer, Prefix: "lockkeeper:", Required: rights.Locks("lockkeeper:"),
+		Redis: rdb, Conn: shardingProxy{Conn: goredisconn.New(rdb), other: other}, Topology: cli.OneServer,
+		Prefix: "lockkeeper:", Required: rights.Locks("lockkeeper:"),
 	})
 	require.NoError(t, err)
-	r := f.Permissions
-	assert.True(t, r.Known)
-	require.NoError(t, r.Err)
-	require.LessOrEqual(t, len(r.Missing)+len(r.Unsupported), 0)
-	assert.True(t, f.Clock.Known)
-	assert.True(t, f.IsSharded)
+
+	assert.True(t, f.Permissions.Known, "the permissions must be checked")
+	assert.NoError(t, f.Permissions.Err)
+	assert.Len(t, f.Permissions.Missing, 0)
+	assert.Len(t, f.Permissions.Unsupported, 0)
+	assert.True(t, f.Clock.Known, "the clock must be measured")
+	assert.True(t, f.IsSharded, "the shards must be detected")
 }

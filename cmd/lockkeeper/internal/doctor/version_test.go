@@ -31,7 +31,10 @@ func TestDoctorReportsStreamsThatRedisCannotConsume(t *testing.T) {
 		{name: "current server", mapping: streamMapping},
 		{name: "current server claims to be old", service: redistest.Service{Text: claimRedis60}, mapping: streamMapping},
 		{name: "old server without a stream mapping", service: redistest.Service{Command: rejectRanges, Text: claimRedis60}},
-		{name: "old server claims to be current", service: redistest.Service{Command: rejectRanges}, mapping: streamMapping, wantTooOld: true},
+		{
+			name:    "old server claims to be current",
+			service: redistest.Service{Command: rejectRanges}, mapping: streamMapping, wantTooOld: true,
+		},
 		{
 			name:    "old server hides its version",
 			service: redistest.Service{Command: rejectRanges, Text: hideVersion}, mapping: streamMapping, wantTooOld: true,
@@ -44,9 +47,10 @@ func TestDoctorReportsStreamsThatRedisCannotConsume(t *testing.T) {
 			args := []string{"--redis", "redis://" + tt.service.Start(t, env.Server), "-f", env.File}
 
 			if tt.wantTooOld {
-				wantFinding(t, diagnose(t, cli.ExitFailed, args...), "version", doctor.Serious, `consume streams with take: "clicks"`)
+				report := diagnose(t, cli.ExitFailed, args...)
+				assertFinding(t, report, "version", doctor.Serious, `consume streams with take: "clicks"`)
 			} else {
-				wantFinding(t, diagnose(t, cli.ExitOK, args...), "version", doctor.OK, "")
+				assertFinding(t, diagnose(t, cli.ExitOK, args...), "version", doctor.OK, "")
 			}
 		})
 	}
