@@ -2,7 +2,6 @@ package dashboard_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -22,8 +21,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// TestPage: the page works below a path of another program, which says which users may act.
-func TestPage(t *testing.T) {
+// The values of WithUser's last argument.
+const operator, viewer = true, false
+
+// An application mounts the dashboard under a path prefix, and decides which users may perform actions.
+func TestPageWorksUnderPathPrefix(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
@@ -33,6 +35,7 @@ func TestPage(t *testing.T) {
 	defer func() { _ = locks.Close(context.Background()) }()
 	lease, err := locks.Mutex("orders").Try(t.Context())
 	require.NoError(t, err)
+
 	page := dashboard.New(locks, dashboard.Config{Hosts: []string{"admin.example.com"}})
 	defer page.Close()
 	mux := http.NewServeMux()
@@ -40,71 +43,92 @@ func TestPage(t *testing.T) {
 		page.ServeHTTP(w, dashboard.WithUser(r, "ann", r.Header.Get("Act") != ""))
 	})))
 
-	ask := func(method, url string, header ...string) string {
+	request := func(method, url string, mayAct bool) string {
 		r := httptest.NewRequestWithContext(t.Context(), method, url, nil)
 		r.Header.Set("Accept", "text/html")
-		for _, name := range header {
-			r.Header.Set(name, "yes")
+		if mayAct {
+			r.Header.Set("Act", "yes")
 		}
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
 		return w.Result().Status + w.Result().Header.Get("Location") + "\n" + w.Body.String()
 	}
+
 	const site = "https://admin.example.com/locks/"
-	for _, tt := range []struct{ answer, has, lacks string }{
-		{ask("GET", site), `href="./locks/orders"`, `href="/`},
-		{ask("GET", site+"locks/orders"), "web-1", "Break..."},
-		{ask("GET", site+"locks/orders", "Act"), "Break...", "log in"},
-		{ask("GET", "https://evil.example.com/locks/"), "421 ", "orders"},
-		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String()), "ann has read-only access", "is taken"},
-		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String(), "Act"), "was revoked from web-1", "read-only"},
-	} {
-		assert.Contains(t, tt.answer, tt.has)
-		assert.NotContains(t, tt.answer, tt.lacks)
-	}
+	response := request("GET", site, viewer)
+	assert.Contains(t, response, `href="./locks/orders"`)
+	assert.NotContains(t, response, `href="/`, "links must be relative")
+
+	response = request("GET", site+"locks/orders", viewer)
+	assert.Contains(t, response, "web-1")
+	assert.NotContains(t, response, "Break...")
+
+	response = request("GET", site+"locks/orders", operator)
+	assert.Contains(t, response, "Break...")
+	assert.NotContains(t, response, "log in")
+
+	response = request("GET", "https://evil.example.com/locks/", viewer)
+	assert.Contains(t, response, "421 ")
+	assert.NotContains(t, response, "orders")
+
+	breakURL := site + "api/v1/locks/orders/break?fence=" + lease.Fence().String()
+	response = request("POST", breakURL, viewer)
+	assert.Contains(t, response, "ann has read-only access")
+	assert.NotContains(t, response, "is taken")
+
+	response = request("POST", breakURL, operator)
+	assert.Contains(t, response, "was revoked from web-1")
+	assert.NotContains(t, response, "read-only")
 }
 
-// A program shows the output of its Go job to the users who may see it, and one of them stops the run.
-func TestRuns(t *testing.T) {
+func TestAuthorizedUsersViewOutputAndStopRun(t *testing.T) {
 	t.Parallel()
 	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
 	defer func() { _ = rdb.Close() }()
 	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
 	require.NoError(t, err)
 	defer func() { _ = locks.Close(context.Background()) }()
+
 	cause := make(chan error, 1)
-	jobs, err := schedule.New(locks, schedule.Config{Name: "nightly"}, schedule.Job{Name: "report", When: schedule.Every(24 * time.Hour),
+	jobs, err := schedule.New(locks, schedule.Config{Name: "nightly"}, schedule.Job{
+		Name: "report",
+		When: schedule.Every(24 * time.Hour),
 		Run: func(ctx context.Context, tick schedule.Tick) error {
 			fmt.Fprintln(tick.Output, "12 invoices")
 			<-ctx.Done()
 			cause <- context.Cause(ctx)
 			return ctx.Err()
-		}})
+		},
+	})
 	require.NoError(t, err)
+
 	var scheduler sync.WaitGroup
 	defer scheduler.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	scheduler.Go(func() { _ = jobs.Run(ctx) }) // it returns the error of ctx
+	scheduler.Go(func() { _ = jobs.Run(ctx) }) // returns ctx.Err()
 
-	strict, open := dashboard.New(locks, dashboard.Config{}), dashboard.New(locks, dashboard.Config{OutputForAll: true})
+	strict := dashboard.New(locks, dashboard.Config{})
 	defer strict.Close()
+	open := dashboard.New(locks, dashboard.Config{OutputForAll: true})
 	defer open.Close()
-	answers := func(page *dashboard.Page, mayAct bool, method, verb, want string) {
+
+	const jobURL = "http://localhost/api/v1/schedules/nightly/jobs/report/"
+	waitForResponse := func(page *dashboard.Page, mayAct bool, method, verb, want string) {
 		t.Helper()
-		redistest.WaitFor(t, verb+" answers with "+want, func() bool {
-			r := httptest.NewRequestWithContext(ctx, method, "http://localhost/api/v1/schedules/nightly/jobs/report/"+verb, nil)
+		redistest.WaitFor(t, verb+" responds with "+want, func() bool {
+			r := httptest.NewRequestWithContext(ctx, method, jobURL+verb, nil)
 			w := httptest.NewRecorder()
 			page.ServeHTTP(w, dashboard.WithUser(r, "ann", mayAct))
 			return strings.Contains(w.Body.String(), want)
 		})
 	}
-	answers(strict, true, "POST", "trigger", "was triggered")
-	answers(strict, true, "GET", "output", "12 invoices")
-	answers(strict, false, "GET", "output", "requires the act role")
-	answers(open, false, "GET", "output", "12 invoices")
-	answers(strict, true, "POST", "stop", "was asked to stop")
-	if err := <-cause; !errors.Is(err, schedule.ErrStopped) {
-		t.Errorf("the run has ended because of %v", err)
-	}
+
+	waitForResponse(strict, operator, "POST", "trigger", "was triggered")
+	waitForResponse(strict, operator, "GET", "output", "12 invoices")
+	waitForResponse(strict, viewer, "GET", "output", "requires the act role")
+	waitForResponse(open, viewer, "GET", "output", "12 invoices")
+
+	waitForResponse(strict, operator, "POST", "stop", "was asked to stop")
+	assert.ErrorIs(t, <-cause, schedule.ErrStopped)
 }

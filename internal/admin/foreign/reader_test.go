@@ -1,23 +1,23 @@
 package foreign_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/admin/foreign"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestQueueDuringAnOutage(t *testing.T) {
+func TestQueueReturnsUnavailableDuringOutage(t *testing.T) {
 	conn := redistest.NewConn(redistest.StartKilled(t).Addr())
 	defer conn.Close()
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
 	require.NoError(t, err)
 	defer func() { _ = locks.Close(t.Context()) }() // it holds no lock
 
-	if _, err := foreign.NewReader(locks).Queue(t.Context(), "orders", 0); !errors.Is(err, lockkeeper.ErrUnavailable) {
-		t.Errorf("got %v, want an error that matches ErrUnavailable", err)
-	}
+	_, err = foreign.NewReader(locks).Queue(t.Context(), "orders", 0)
+
+	assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
 }

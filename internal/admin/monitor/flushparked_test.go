@@ -10,17 +10,21 @@ import (
 
 func TestOneCommandForEntriesInDoubt(t *testing.T) {
 	t.Parallel()
-	unknown, written := flush.Parked{MayBeWritten: true}, flush.Parked{MayBeWritten: true, Code: "probably_written"}
+	unknown := flush.Parked{MayBeWritten: true}
+	written := flush.Parked{MayBeWritten: true, Code: "probably_written"}
+
 	for want, parked := range map[string][]flush.Parked{
 		"parked drop --in-doubt":  {written, written, {Reason: "no number"}},
-		"parked retry --in-doubt": {written, unknown}, // a drop could destroy the only copy of an entry that is not written
+		"parked retry --in-doubt": {written, unknown}, // dropping could destroy the only copy of an unwritten entry
 	} {
-		f := judgeFlush(flush.Status{Parked: len(parked)})
+		f := flushWithStatus(flush.Status{Parked: len(parked)})
 		for i := range parked {
 			f.parkedCauses.add(&parked[i])
 		}
+
 		got := strings.Join(f.checkParked().Lines(true), "\n")
+
 		assert.Contains(t, got, want)
-		assert.Equal(t, strings.Count(got, "lockkeeper flush"), 1)
+		assert.Equal(t, strings.Count(got, "lockkeeper flush"), 1, got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestEveryReasonHasWords(t *testing.T) {
+func TestEveryReasonHasDescription(t *testing.T) {
 	t.Parallel()
 	status := flush.Status{
 		Emptied: &flush.Emptied{},
@@ -19,34 +19,44 @@ func TestEveryReasonHasWords(t *testing.T) {
 		Members: []flush.Member{{Epoch: 1, Scans: []flush.ScanResult{{Table: "player"}}}},
 	}
 	s := NewFlush(FlushFile("p.yaml", 0), "players", status, lockkeeper.State{Held: true}, now)
+
 	for reason := range flushstate.ReasonCount {
 		state := s.describeObstacle(flushstate.Obstacle{Reason: reason})
-		if state.Name == "" || state.Text == "" || (reason.IsHalt() && len(state.Ways) == 0 && reason != flushstate.Restored) {
-			t.Errorf("reason %d has the state %+v", reason, state)
+		assert.NotEqual(t, state.Name, "", reason)
+		assert.NotEqual(t, state.Text, "", reason)
+		if reason.IsHalt() && reason != flushstate.Restored {
+			assert.NotEqual(t, len(state.Ways), 0, "a halt needs a recovery option", reason)
 		}
 	}
 }
 
-func TestStateOfTrouble(t *testing.T) {
+func TestStateReflectsSourceOfWorkerError(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ trouble, source, state, do string }{
-		{"EOF", "redis", StateRedis, ""},
-		{"NOPERM no", "redis", StateRedis, grantRedisPermissions},
-		{"a trigger says: Redis: NOPERM", "database", StateDatabase, ""},
-		{"other words", "other_database", StateOther, ""},
-		{"EOF", "a source of a later version", StateDatabase, ""},
+	const otherDatabase = "flush: this is another database than the one that the job was flushed into: that was a, this is b"
+	for _, tt := range []struct{ trouble, source, state, advice string }{
+		{trouble: "EOF", source: "redis", state: StateRedis},
+		{trouble: "NOPERM no", source: "redis", state: StateRedis, advice: grantRedisPermissions},
+		{trouble: "a trigger says: Redis: NOPERM", source: "database", state: StateDatabase},
+		{trouble: "other words", source: "other_database", state: StateOther},
+		{trouble: "EOF", source: "a source of a later version", state: StateDatabase},
 
-		// Released workers name no source.
-		{`flush: job "players": Redis: EOF`, "", StateRedis, ""},
-		{`flush: job "players": Redis: NOPERM no`, "", StateRedis, grantRedisPermissions},
-		{"flush: this is another database than the one that the job was flushed into: that was a, this is b", "", StateOther, ""},
-		{"connection refused", "", StateDatabase, ""},
+		// Older workers don't report a source.
+		{trouble: `flush: job "players": Redis: EOF`, state: StateRedis},
+		{trouble: `flush: job "players": Redis: NOPERM no`, state: StateRedis, advice: grantRedisPermissions},
+		{trouble: otherDatabase, state: StateOther},
+		{trouble: "connection refused", state: StateDatabase},
 	} {
-		status := flush.Status{Members: []flush.Member{{Epoch: 1, Trouble: tt.trouble, TroubleSource: tt.source}}}
-		got := NewFlush(Origin{}, "players", status, lockkeeper.State{Held: true}, now).States[0]
-		if got.Name != tt.state || !got.Fails || (got.Name != StateOther && got.Do != tt.do) {
-			t.Errorf("%q from %q: %+v, want %s with %q", tt.trouble, tt.source, got, tt.state, tt.do)
-		}
+		t.Run(tt.source+" "+tt.trouble, func(t *testing.T) {
+			status := flush.Status{Members: []flush.Member{{Epoch: 1, Trouble: tt.trouble, TroubleSource: tt.source}}}
+
+			got := NewFlush(Origin{}, "players", status, lockkeeper.State{Held: true}, now).States[0]
+
+			assert.Equal(t, got.Name, tt.state)
+			assert.True(t, got.Fails, "a worker error must fail the health check")
+			if tt.state != StateOther {
+				assert.Equal(t, got.Do, tt.advice)
+			}
+		})
 	}
 }
 
@@ -56,17 +66,22 @@ func TestEngineAndMonitorReachTheSameVerdict(t *testing.T) {
 		worker flush.Member
 		writes bool
 	}{
-		"healthy":                 {flush.Member{Epoch: 1}, true},
-		"failing":                 {flush.Member{Epoch: 1, Trouble: "EOF"}, false},
-		"stepping down":           {flush.Member{Epoch: 1, Trouble: flush.ErrSteppedDown.Error()}, true},
-		"older worker, resumed":   {flush.Member{Epoch: 1, Trouble: "flush: the job is paused"}, true},
-		"just before the timeout": {flush.Member{Epoch: 1, Age: flush.MemberTimeout - time.Microsecond}, true},
+		"healthy":                 {worker: flush.Member{Epoch: 1}, writes: true},
+		"failing":                 {worker: flush.Member{Epoch: 1, Trouble: "EOF"}},
+		"stepping down":           {worker: flush.Member{Epoch: 1, Trouble: flush.ErrSteppedDown.Error()}, writes: true},
+		"older worker, resumed":   {worker: flush.Member{Epoch: 1, Trouble: "flush: the job is paused"}, writes: true},
+		"just before the timeout": {worker: flush.Member{Epoch: 1, Age: flush.MemberTimeout - time.Microsecond}, writes: true},
 	} {
-		status := flush.Status{Epoch: 1, Members: []flush.Member{tt.worker}}
-		engine := flushstate.JudgeFlush(status.Facts())
-		if monitor := judgeFlush(status).Progress(); !reflect.DeepEqual(engine, monitor) {
-			t.Errorf("%s: the engine's verdict is %+v, but the monitor's is %+v", name, engine, monitor)
-		}
-		assert.Equal(t, engine.WritesAllMappings(), tt.writes, name)
+		t.Run(name, func(t *testing.T) {
+			status := flush.Status{Epoch: 1, Members: []flush.Member{tt.worker}}
+
+			engine := flushstate.JudgeFlush(status.Facts())
+			monitor := flushWithStatus(status).Progress()
+
+			if !reflect.DeepEqual(engine, monitor) {
+				t.Errorf("got the verdict %+v, want the engine's %+v", monitor, engine)
+			}
+			assert.Equal(t, engine.WritesAllMappings(), tt.writes)
+		})
 	}
 }

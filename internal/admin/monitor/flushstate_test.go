@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -10,11 +9,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestStatesOfScansAndHolds(t *testing.T) {
+// overviewOf returns the overview of a responsive Redis with one flush job.
+func overviewOf(job *Flush) *Overview {
+	overview := &Overview{Redis: Redis{Answers: true}}
+	overview.addStates("flush", job.Job, job.States)
+	overview.judge(nil)
+	return overview
+}
+
+func TestStatesReflectScansAndHalts(t *testing.T) {
 	done := []flush.ScanResult{{Table: "player", Took: time.Minute}}
 	failed := []flush.ScanResult{{Table: "player", Trouble: "no answer"}}
 	refused := []flush.ScanResult{{Table: "player", Gone: 9, Refused: true}}
-	for name, c := range map[string]struct {
+	stranded := flush.Status{Dirty: 2, Stranded: 2}
+
+	for name, tt := range map[string]struct {
 		status flush.Status
 		scans  []flush.ScanResult
 		due    time.Duration
@@ -29,63 +38,84 @@ func TestStatesOfScansAndHolds(t *testing.T) {
 		"an overdue later scan":              {scans: done, due: time.Hour, want: StateScanning, fails: true},
 		"a failed scan":                      {scans: failed, due: time.Hour, want: StateScanFailed, fails: true},
 		"a refused scan":                     {scans: refused, want: StateScan, fails: true},
-		"stranded keys":                      {status: flush.Status{Dirty: 2, Stranded: 2}, scans: done, file: "players.yaml", want: StateStranded, fails: true},
-		"stranded keys without a file":       {status: flush.Status{Dirty: 2, Stranded: 2}, scans: done, want: StateOK},
-		"a load":                             {status: flush.Status{Loading: true}, scans: refused, due: time.Hour, want: StateLoading},
-		"a hold neither advises deletes nor catches up": {
-			status: flush.Status{Emptied: &flush.Emptied{}, Dirty: 1, Oldest: time.Hour}, scans: refused, due: time.Hour, want: StateEmptied, fails: true,
+
+		"stranded keys":                {status: stranded, scans: done, file: "players.yaml", want: StateStranded, fails: true},
+		"stranded keys without a file": {status: stranded, scans: done, want: StateOK},
+
+		"a load": {status: flush.Status{Loading: true}, scans: refused, due: time.Hour, want: StateLoading},
+		"a halt hides scan and backlog states": {
+			status: flush.Status{Emptied: &flush.Emptied{}, Dirty: 1, Oldest: time.Hour},
+			scans:  refused, due: time.Hour, want: StateEmptied, fails: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.status.Epoch = 1
-			c.status.Members = []flush.Member{{Epoch: 1, Ready: true, Scans: c.scans, ScanDelays: map[string]time.Duration{"player": c.due}}}
-			f := NewFlush(FlushFile(c.file, time.Second), "players", c.status, lockkeeper.State{Held: true}, time.Now())
-			if len(f.States) != 1 || f.State != c.want {
-				t.Errorf("the states are %q, want only %s", StateLines(f.States), c.want)
-			}
-			o := Overview{Redis: Redis{Answers: true}}
-			o.addStates("flush", f.Job, f.States)
-			o.judge(nil)
-			verdicts := []Verdict{f.Health(), o.Check()}
-			if slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.OK == c.fails }) {
-				t.Errorf("the job and the overview say %+v, want OK %t", verdicts, !c.fails)
-			}
+			tt.status.Epoch = 1
+			delays := map[string]time.Duration{"player": tt.due}
+			tt.status.Members = []flush.Member{{Epoch: 1, Ready: true, Scans: tt.scans, ScanDelays: delays}}
+
+			f := NewFlush(FlushFile(tt.file, time.Second), "players", tt.status, lockkeeper.State{Held: true}, time.Now())
+
+			assert.Len(t, f.States, 1)
+			assert.Equal(t, f.State, tt.want)
+			assert.Equal(t, overviewOf(f).Check().OK, !tt.fails)
+			assert.Equal(t, f.Health().OK, !tt.fails)
 		})
 	}
 }
 
-func TestStatesOfFollow(t *testing.T) {
+func TestStatesReflectChangeCaptureGaps(t *testing.T) {
 	now := time.Now()
-	for want, follow := range map[string]flush.FollowState{
-		"OK: all changes reported by Redis are flushed; by tracking, no changes missed": {Method: "tracking"},
-		"OK: everything is flushed, as of the scan 2.0s ago; by scanning only, for the last 9.0s: no right": {
-			Method: flush.FollowsByScan, Gap: "no right", GapSince: now.Add(-9 * time.Second)},
-		"SCANNING: a scan is needed to find missed changes: EOF; by tracking; a scan will find changes missed in the last 1.0s: EOF": {
-			Method: "tracking", Gap: "EOF", GapSince: now.Add(-time.Second)},
+	for name, tt := range map[string]struct {
+		follow                   flush.FollowState
+		wantState, wantFollowing string
+	}{
+		"no gap": {
+			follow:        flush.FollowState{Method: "tracking"},
+			wantState:     "OK: all changes reported by Redis are flushed",
+			wantFollowing: "by tracking, no changes missed",
+		},
+		"fallback to scanning": {
+			follow:        flush.FollowState{Method: flush.FollowsByScan, Gap: "no right", GapSince: now.Add(-9 * time.Second)},
+			wantState:     "OK: everything is flushed, as of the scan 2.0s ago",
+			wantFollowing: "by scanning only, for the last 9.0s: no right",
+		},
+		"gap since the last scan": {
+			follow:        flush.FollowState{Method: "tracking", Gap: "EOF", GapSince: now.Add(-time.Second)},
+			wantState:     "SCANNING: a scan is needed to find missed changes: EOF",
+			wantFollowing: "by tracking; a scan will find changes missed in the last 1.0s: EOF",
+		},
 	} {
-		member := flush.Member{Epoch: 1, Ready: true, Follow: &follow, Scans: []flush.ScanResult{{Table: "player", Keys: 1, At: now.Add(-2 * time.Second)}}}
-		f := NewFlush(FlushFile("", time.Second), "players", flush.Status{Epoch: 1, Members: []flush.Member{member}}, lockkeeper.State{Held: true}, now)
-		assert.Equal(t, f.States[0].Line()+"; "+f.Following(), want)
+		t.Run(name, func(t *testing.T) {
+			scans := []flush.ScanResult{{Table: "player", Keys: 1, At: now.Add(-2 * time.Second)}}
+			status := flush.Status{Epoch: 1, Members: []flush.Member{{Epoch: 1, Ready: true, Follow: &tt.follow, Scans: scans}}}
+
+			job := NewFlush(FlushFile("", time.Second), "players", status, lockkeeper.State{Held: true}, now)
+
+			assert.Equal(t, job.States[0].Line(), tt.wantState)
+			assert.Equal(t, job.Following(), tt.wantFollowing)
+		})
 	}
 }
 
 func TestOverviewPutsTheWorstFirst(t *testing.T) {
-	judge := func(s flush.Status) []State {
-		s.Epoch, s.Members = 1, []flush.Member{{Epoch: 1, Ready: true}}
+	statesOf := func(s flush.Status) []State {
+		s.Epoch = 1
+		s.Members = []flush.Member{{Epoch: 1, Ready: true}}
 		return NewFlush(Origin{}, "job", s, lockkeeper.State{Held: true}, now).States
 	}
+
 	o := Overview{Redis: Redis{Answers: true}}
 	o.addStates("schedule", "nightly", []State{{Name: StateFailed, Job: "report", Fails: true}})
-	o.addStates("flush", "a", judge(flush.Status{Parked: 2}))
-	o.addStates("flush", "b", judge(flush.Status{Pauses: []flush.Pause{{Table: "player"}}}))
-	o.addStates("flush", "c", judge(flush.Status{Restored: now}))
+	o.addStates("flush", "a", statesOf(flush.Status{Parked: 2}))
+	o.addStates("flush", "b", statesOf(flush.Status{Pauses: []flush.Pause{{Table: "player"}}}))
+	o.addStates("flush", "c", statesOf(flush.Status{Restored: now}))
 	o.judge(nil)
+
 	var names []string
 	for _, state := range o.States {
 		names = append(names, state.Name)
 	}
-	want := []string{StateRestored, StateMapping, StateFailed, StateParked}
-	assert.SliceEqual(t, names, want)
+	assert.SliceEqual(t, names, []string{StateRestored, StateMapping, StateFailed, StateParked})
 }
 
 func TestJobAndOverviewAgreeOnLag(t *testing.T) {
@@ -115,9 +145,7 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 			status := flush.Status{Epoch: 1, Dirty: 1, Oldest: tt.lag, Pauses: tt.pauses, Members: []flush.Member{worker}}
 
 			job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: !tt.isTakeover}, now)
-			overview := Overview{Redis: Redis{Answers: true}}
-			overview.addStates("flush", job.Job, job.States)
-			overview.judge(nil)
+			overview := overviewOf(job)
 
 			assert.Equal(t, job.Health().OK, tt.wantOK)
 			assert.Equal(t, overview.Check().OK, tt.wantOK)
@@ -129,8 +157,9 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 
 func TestDroppedValuesCountAsFoundKeys(t *testing.T) {
 	worker := flush.Member{Epoch: 1, Ready: true, Total: flush.Stats{Dropped: 5}, Scans: []flush.ScanResult{{Table: "post"}}}
+	status := flush.Status{Epoch: 1, Members: []flush.Member{worker}}
 
-	job := NewFlush(Origin{}, "views", flush.Status{Epoch: 1, Members: []flush.Member{worker}}, lockkeeper.State{Held: true}, now)
+	job := NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)
 
 	assert.Contains(t, job.Health().Text, "dropped 5 values")
 	assert.NotContains(t, job.Health().Text, "no matching Redis keys")
@@ -142,10 +171,7 @@ func TestOverviewToleratesLagIfIntervalIsUnknown(t *testing.T) {
 	status := flush.Status{Epoch: 1, Dirty: 1, Oldest: 61 * time.Second, Members: []flush.Member{oldWorker}}
 
 	job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: true}, now)
-	overview := Overview{Redis: Redis{Answers: true}}
-	overview.addStates("flush", job.Job, job.States)
-	overview.judge(nil)
 
-	assert.True(t, overview.Check().OK)
+	assert.True(t, overviewOf(job).Check().OK, "the lag may be within the unknown interval")
 	assert.False(t, job.Health().OK, "the job's own check keeps its limit of one minute")
 }

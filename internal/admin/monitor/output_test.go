@@ -7,6 +7,5 @@ import (
 )
 
 func TestPrintableOutputEscapesEveryLine(t *testing.T) {
-	got, want := PrintableOutput("\x1b[2J\ta\r\nb\rlast\x1b[2J"), "\\x1b[2J\ta\nb\nlast\\x1b[2J"
-	assert.Equal(t, got, want)
+	assert.Equal(t, PrintableOutput("\x1b[2J\ta\r\nb\rlast\x1b[2J"), "\\x1b[2J\ta\nb\nlast\\x1b[2J")
 }

@@ -6,37 +6,44 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var now = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 
-func TestRates(t *testing.T) {
+func TestRatesUseSlidingWindow(t *testing.T) {
 	t.Parallel()
+	// at returns a job's status at a given time. flushed holds each worker's running total.
 	at := func(seconds, dirty int, flushed ...int) *Flush {
 		s := &Flush{At: now.Add(time.Duration(seconds) * time.Second), Dirty: dirty}
 		for i, n := range flushed {
-			s.Processes = append(s.Processes, FlushProcess{ID: string(rune('A' + i)), Total: flush.Stats{Keys: n + 10, Changed: 10}})
+			total := flush.Stats{Keys: n + 10, Changed: 10}
+			s.Processes = append(s.Processes, FlushProcess{ID: string(rune('A' + i)), Total: total})
 		}
 		return s
 	}
-	m := &Meter{}
-	for i, tt := range []struct {
-		s    *Flush
-		want *Rates
+
+	meter := &Meter{}
+	assert.Equal(t, meter.rates(at(0, 100, 1000)), nil, "a rate needs two samples")
+
+	const never = -1
+	for _, step := range []struct {
+		name string
+		job  *Flush
+		want Rates
 	}{
-		{at(0, 100, 1000), nil},
-		{at(1, 100, 1000), &Rates{0, 0, -1}},
-		{at(2, 80, 1200), &Rates{90, 100, 8}},                // 200 flushed, 180 new in 2 s
-		{at(4, 0, 1280, 50), &Rates{57.5, 82.5, 0}},          // another process has started
-		{at(6, 300, 1280), &Rates{530.0 / 6, 330.0 / 6, -1}}, // it has ended
-		{at(10, 200, 1280), &Rates{43, 33, -1}},              // a long pass reports its keys at its end
-		{at(11, 0, 1480), &Rates{43, 53, 0}},                 // and the first second is forgotten
+		{name: "idle", job: at(1, 100, 1000), want: Rates{EmptySeconds: never}},
+		{name: "180 in and 200 out in 2 s", job: at(2, 80, 1200), want: Rates{In: 90, Out: 100, EmptySeconds: 8}},
+		{name: "second worker starts", job: at(4, 0, 1280, 50), want: Rates{In: 57.5, Out: 82.5}},
+		{name: "second worker exits", job: at(6, 300, 1280), want: Rates{In: 530.0 / 6, Out: 330.0 / 6, EmptySeconds: never}},
+		{name: "long pass hasn't reported yet", job: at(10, 200, 1280), want: Rates{In: 43, Out: 33, EmptySeconds: never}},
+		{name: "first second leaves the window", job: at(11, 0, 1480), want: Rates{In: 43, Out: 53}},
 	} {
-		got := m.rates(tt.s)
-		if (got == nil) != (tt.want == nil) || got != nil && *got != *tt.want {
-			t.Errorf("%d: %+v, want %+v", i, got, tt.want)
-		}
+		got := meter.rates(step.job)
+		require.NotEqual(t, got, nil, step.name)
+		assert.Equal(t, *got, step.want, step.name)
 	}
+
 	got := (&Rates{In: 1234.5, Out: 2000, EmptySeconds: 90}).String()
 	assert.Equal(t, got, "in 1,235/s, out 2,000/s, empty in 1m30s")
 }

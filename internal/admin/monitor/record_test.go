@@ -9,39 +9,36 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// If an overview has only some of the locks, a new lock in it may have been held before.
-func TestChangesOfManyLocks(t *testing.T) {
+// If an overview lists only some locks, one that appears in the next overview may have been held all along.
+func TestTruncatedLockListRecordsNoChanges(t *testing.T) {
 	var r record
 	at := time.Now()
-	look := func(held int, names ...string) int {
+
+	// update records an overview that lists names out of held locks, and returns the number of changes so far.
+	update := func(held int, names ...string) int {
 		at = at.Add(time.Second)
 		o := &Overview{At: at, Redis: Redis{Answers: true}, Locks: Locks{Held: held, queues: []lockkeeper.Queue{}}}
 		for _, name := range names {
-			q := lockkeeper.Queue{State: lockkeeper.State{Name: name, Held: true, Holder: lockkeeper.Holder{Owner: name}, Left: time.Minute}}
-			o.Locks.queues, o.Locks.List = append(o.Locks.queues, q), append(o.Locks.List, NewLock(&q))
+			state := lockkeeper.State{Name: name, Held: true, Holder: lockkeeper.Holder{Owner: name}, Left: time.Minute}
+			q := lockkeeper.Queue{State: state}
+			o.Locks.queues = append(o.Locks.queues, q)
+			o.Locks.List = append(o.Locks.List, NewLock(&q))
 		}
 		return len(r.update(o))
 	}
-	for i, tt := range []struct {
-		held  int
-		names []string
-		want  int // changes by then
-	}{
-		{200, []string{"a"}, 0},
-		{2, []string{"a", "b"}, 0}, // b may have been held before
-		{3, []string{"a", "b", "c"}, 1},
-		{200, []string{"c"}, 1},
-		{1, []string{"c"}, 1},
-		{0, nil, 2},
-	} {
-		assert.Equal(t, look(tt.held, tt.names...), tt.want, i)
-	}
+
+	assert.Equal(t, update(200, "a"), 0, "first overview")
+	assert.Equal(t, update(2, "a", "b"), 0, "b may have been held before")
+	assert.Equal(t, update(3, "a", "b", "c"), 1, "c was acquired")
+	assert.Equal(t, update(200, "c"), 1, "a and b may still be held")
+	assert.Equal(t, update(1, "c"), 1, "the previous list was truncated")
+	assert.Equal(t, update(0), 2, "c was released")
 }
 
 func TestSampleMarksUnknownValues(t *testing.T) {
 	t.Parallel()
 	active := []flush.Member{{Epoch: 1, Scans: []flush.ScanResult{{Table: "views"}}}}
-	silent := []flush.Member{{Epoch: 1, Age: time.Minute}}
+	unresponsive := []flush.Member{{Epoch: 1, Age: time.Minute}}
 	for name, tt := range map[string]struct {
 		status                flush.Status
 		age                   time.Duration
@@ -49,15 +46,19 @@ func TestSampleMarksUnknownValues(t *testing.T) {
 	}{
 		"idle take mapping":     {status: flush.Status{Polls: true, Members: active}, oldestKnown: true, outKnown: true},
 		"halted take mapping":   {status: flush.Status{Polls: true, Members: active, Restored: now}, outKnown: true},
-		"silent worker":         {status: flush.Status{Polls: true, Members: silent}},
+		"unresponsive worker":   {status: flush.Status{Polls: true, Members: unresponsive}},
 		"dirty key, no worker":  {status: flush.Status{Dirty: 1, Oldest: time.Second}, oldestKnown: true},
 		"key of unknown age":    {status: flush.Status{Dirty: 1, Unaged: 1, Members: active}, outKnown: true},
 		"status is out of date": {status: flush.Status{Members: active}, age: time.Minute},
 	} {
-		f := judgeFlush(tt.status)
-		f.Rates = &Rates{}
-		got := newSample(f, now.Add(tt.age))
-		assert.Equal(t, got.OldestKnown, tt.oldestKnown, name)
-		assert.Equal(t, got.OutKnown, tt.outKnown, name)
+		t.Run(name, func(t *testing.T) {
+			job := flushWithStatus(tt.status)
+			job.Rates = &Rates{}
+
+			got := newSample(job, now.Add(tt.age))
+
+			assert.Equal(t, got.OldestKnown, tt.oldestKnown)
+			assert.Equal(t, got.OutKnown, tt.outKnown)
+		})
 	}
 }

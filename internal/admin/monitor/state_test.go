@@ -8,14 +8,11 @@ import (
 )
 
 func TestCommandSeparatesNamesThatLookLikeFlags(t *testing.T) {
-	commands := text.CommandBuilder{RedisURL: "redis://db"}
-	for _, tt := range []struct{ got, want string }{
-		{ScheduleFile("f").WithCommands(commands).Command("resume", "-x"), "lockkeeper schedule resume -f f --redis redis://db -- -x"},
-		{ScheduleFile("f").Command("resume", "x"), "lockkeeper schedule resume x -f f"},
-		{ScheduleOnRedis("-s").Command("resume", "x"), "lockkeeper schedule resume -- -s/x"},
-		{ScheduleOnRedis("-s").Command("forget"), "lockkeeper schedule forget -- -s"},
-		{FlushFile("f", 0).Command("resume --table", "-x"), "lockkeeper flush resume --table -x -f f"},
-	} {
-		assert.Equal(t, tt.got, tt.want)
-	}
+	withURL := ScheduleFile("f").WithCommands(text.CommandBuilder{RedisURL: "redis://db"})
+
+	assert.Equal(t, withURL.Command("resume", "-x"), "lockkeeper schedule resume -f f --redis redis://db -- -x")
+	assert.Equal(t, ScheduleFile("f").Command("resume", "x"), "lockkeeper schedule resume x -f f")
+	assert.Equal(t, ScheduleOnRedis("-s").Command("resume", "x"), "lockkeeper schedule resume -- -s/x")
+	assert.Equal(t, ScheduleOnRedis("-s").Command("forget"), "lockkeeper schedule forget -- -s")
+	assert.Equal(t, FlushFile("f", 0).Command("resume --table", "-x"), "lockkeeper flush resume --table -x -f f")
 }

@@ -45,16 +45,12 @@ func newParkedJob(t *testing.T) *parkedJob {
 	server := redistest.Start(t)
 	conn := redistest.NewConn(server.Addr())
 	t.Cleanup(conn.Close)
+
 	j := &parkedJob{t: t, server: server, conn: &observedConn{Conn: conn}, keys: flush.KeysOf("", "views")}
 	engine, err := flush.NewObserver(j.conn, "", "views")
-	j.must(err)
+	require.NoError(t, err)
 	j.Flush = &operate.Flush{Engine: engine, Job: "views"}
 	return j
-}
-
-func (j *parkedJob) must(err error) {
-	j.t.Helper()
-	require.NoError(j.t, err)
 }
 
 // park stores n records, of which the ith was parked at time i. Each # in name and cause stands for i.
@@ -70,14 +66,15 @@ func (j *parkedJob) park(n int, name, cause string) {
 func TestListParkedReturnsOldest(t *testing.T) {
 	j := newParkedJob(t)
 	j.park(1200, "v:#", `{"reason":"bad"}`)
+
 	list, counts, err := j.ListParked(t.Context(), operate.ParkedFilter{}, 3)
-	j.must(err)
+	require.NoError(t, err)
+
 	var names []string
 	for _, p := range list {
 		names = append(names, p.Name())
 	}
-	want := []string{"v:1", "v:2", "v:3"}
-	assert.SliceEqual(t, names, want)
+	assert.SliceEqual(t, names, []string{"v:1", "v:2", "v:3"})
 	assert.Equal(t, counts.Records, 1200)
 }
 
@@ -85,6 +82,7 @@ func TestParkedKeysAreNotHeldInMemory(t *testing.T) {
 	const records, reasonBytes = 6000, 1000
 	j := newParkedJob(t)
 	j.park(records, "v:#", `{"reason":"`+strings.Repeat("x", reasonBytes)+`"}`)
+
 	liveBytes := func() int64 {
 		var stats runtime.MemStats
 		runtime.GC()
@@ -96,15 +94,12 @@ func TestParkedKeysAreNotHeldInMemory(t *testing.T) {
 	j.conn.onScript = func() { growth = max(growth, liveBytes()-before) }
 
 	_, _, err := j.ListParked(t.Context(), operate.ParkedFilter{}, 100)
-	j.must(err)
+	require.NoError(t, err)
 	selection, err := j.SelectToRetry(t.Context(), operate.ParkedFilter{})
-	j.must(err)
+	require.NoError(t, err)
 	_, err = selection.Retry(t.Context())
-	j.must(err)
+	require.NoError(t, err)
 
-	got := fmt.Sprint(j.server.Do(t, "ZCARD", j.keys.Dirty))
-	assert.Equal(t, got, strconv.Itoa(records), records)
-	if growth >= records*reasonBytes {
-		t.Errorf("the heap grew by %d bytes, want less than the %d bytes of all reasons", growth, records*reasonBytes)
-	}
+	assert.Equal(t, fmt.Sprint(j.server.Do(t, "ZCARD", j.keys.Dirty)), strconv.Itoa(records))
+	assert.Less(t, growth, records*reasonBytes, "the heap must not hold all reasons at once")
 }

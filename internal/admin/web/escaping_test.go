@@ -23,17 +23,17 @@ func TestPagesEscapeUserText(t *testing.T) {
 	inAnHour := time.Now().Add(time.Hour).UnixMicro()
 	pause := fmt.Sprintf(`{"by":%q,"reason":%q}`, markup("operator"), markup("pause"))
 
-	s.takeSlots(markup("lock"), 2, markup("holder"))
+	s.acquireSlots(markup("lock"), 2, markup("holder"))
 
 	const job = "lockkeeper:schedule:{nightly/report}:"
 	s.redis.Do(t, "HSET", job+"state", "when", "every 1h0m0s", "new", "1", "pause", pause)
-	s.redis.Do(t, "PEXPIRE", job+"state", "7776000000")
+	s.redis.Do(t, "PEXPIRE", job+"state", jobStateTTL)
 	s.redis.Do(t, "RPUSH", job+"runs",
 		"9 tick 2 4000000 5000000 failed "+markup("scheduler")+"\n"+markup("error")+"\n"+markup("output"),
 		"8 tick 1 2000000 3000000 failed web-1\n"+markup("earlier-error"))
 
 	const flushJob = "lockkeeper:flush:{players}:"
-	s.takeSlots(flush.LockName("players"), 1, markup("worker"))
+	s.acquireSlots(flush.LockName("players"), 1, markup("worker"))
 	s.redis.Do(t, "SET", flushJob+"epoch", "1")
 	s.redis.Do(t, "HSET", flushJob+"control", "pause", pause)
 	s.redis.Do(t, "HSET", flushJob+"members", "a",
@@ -45,28 +45,28 @@ func TestPagesEscapeUserText(t *testing.T) {
 
 	lockPage := s.open("/locks/" + url.PathEscape(markup("lock")))
 	for name, tt := range map[string]struct {
-		page    *visit
-		sources string // of the text that the page has to show
+		page    *browserPage
+		sources []string // of the text that the page must show
 	}{
-		"overview":     {s.open("/"), "lock holder worker pause"},
-		"locks":        {s.open("/locks"), "lock holder"},
-		"lock":         {lockPage, "lock holder"},
-		"confirmation": {lockPage.press("Break...", 1), "lock holder"},
-		"schedule":     {s.open("/schedules/nightly"), "operator pause"},
-		"job":          {s.open("/schedules/nightly/report"), "operator pause scheduler error output earlier-error"},
-		"flush job":    {s.open("/flush/players"), "worker trouble advice operator pause key table column reason field value"},
-		"not found":    {s.open("/flush/" + url.PathEscape(markup("path"))), "path"},
+		"overview":     {page: s.open("/"), sources: []string{"lock", "holder", "worker", "pause"}},
+		"locks":        {page: s.open("/locks"), sources: []string{"lock", "holder"}},
+		"lock":         {page: lockPage, sources: []string{"lock", "holder"}},
+		"confirmation": {page: lockPage.press("Break...", 1), sources: []string{"lock", "holder"}},
+		"schedule":     {page: s.open("/schedules/nightly"), sources: []string{"operator", "pause"}},
+		"job": {page: s.open("/schedules/nightly/report"), sources: []string{
+			"operator", "pause", "scheduler", "error", "output", "earlier-error",
+		}},
+		"flush job": {page: s.open("/flush/players"), sources: []string{
+			"worker", "trouble", "advice", "operator", "pause", "key", "table", "column", "reason", "field", "value",
+		}},
+		"not found": {page: s.open("/flush/" + url.PathEscape(markup("path"))), sources: []string{"path"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for line := range strings.Lines(tt.page.body) {
-				if strings.Contains(line, "<x-") {
-					t.Errorf("unescaped text in %s", line)
-				}
+				assert.NotContains(t, line, "<x-", "unescaped text")
 			}
-			for source := range strings.FieldsSeq(tt.sources) {
-				if want := html.EscapeString(markup(source)); !strings.Contains(tt.page.body, want) {
-					t.Errorf("the page doesn't show %s", want)
-				}
+			for _, source := range tt.sources {
+				assert.Contains(t, tt.page.body, html.EscapeString(markup(source)))
 			}
 		})
 	}
@@ -76,15 +76,15 @@ func TestPagesEscapeUserText(t *testing.T) {
 func TestUnescapedResponsesAreNotHTML(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
-	s.takeSlots("orders", 1, markup("holder"))
+	s.acquireSlots("orders", 1, markup("holder"))
 	for path, contentType := range map[string]string{
 		"/check/lock/orders":   "text/plain; charset=utf-8",
 		"/api/v1/locks/orders": "application/json",
 	} {
 		w := httptest.NewRecorder()
 		s.http.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+path, nil))
-		for header, want := range map[string]string{"Content-Type": contentType, "X-Content-Type-Options": "nosniff"} {
-			assert.Equal(t, w.Header().Get(header), want, path, header)
-		}
+
+		assert.Equal(t, w.Header().Get("Content-Type"), contentType, path)
+		assert.Equal(t, w.Header().Get("X-Content-Type-Options"), "nosniff", path)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestPlotsLeaveGapsForUnknownValues(t *testing.T) {
@@ -21,19 +22,25 @@ func TestPlotsLeaveGapsForUnknownValues(t *testing.T) {
 		samples            []monitor.Sample
 		line, summary, now string
 	}{
-		"zero is drawn":     {[]monitor.Sample{zero(1), zero(0)}, "M7 100.0L7 100.0L8 100.0", "peak 0", "0"},
-		"gap in the middle": {[]monitor.Sample{zero(2), missing(1), zero(0)}, "M6 100.0L6 100.0M8 100.0L8 100.0", "peak 0", "0"},
-		"unknown now":       {[]monitor.Sample{zero(1), missing(0)}, "M7 100.0L7 100.0", "peak 0", "unknown"},
-		"no recent sample":  {[]monitor.Sample{zero(4)}, "M4 100.0L4 100.0", "peak 0", "unknown"},
-		"never known":       {[]monitor.Sample{missing(0)}, "", "no data", "unknown"},
+		"zero is drawn": {
+			samples: []monitor.Sample{zero(1), zero(0)}, line: "M7 100.0L7 100.0L8 100.0", summary: "peak 0", now: "0",
+		},
+		"gap in the middle": {
+			samples: []monitor.Sample{zero(2), missing(1), zero(0)},
+			line:    "M6 100.0L6 100.0M8 100.0L8 100.0", summary: "peak 0", now: "0",
+		},
+		"unknown now": {
+			samples: []monitor.Sample{zero(1), missing(0)}, line: "M7 100.0L7 100.0", summary: "peak 0", now: "unknown",
+		},
+		"no recent sample": {samples: []monitor.Sample{zero(4)}, line: "M4 100.0L4 100.0", summary: "peak 0", now: "unknown"},
+		"never known":      {samples: []monitor.Sample{missing(0)}, summary: "no data", now: "unknown"},
 	} {
-		for _, p := range plotsOf(tt.samples, now) {
-			if !strings.Contains(string(p.SVG), `class="line" d="`+tt.line+`"`) {
-				t.Errorf("%s: got %s, want the line %q", name, p.SVG, tt.line)
+		t.Run(name, func(t *testing.T) {
+			for _, p := range plotsOf(tt.samples, now) {
+				assert.Contains(t, string(p.SVG), `class="line" d="`+tt.line+`"`)
+				assert.True(t, strings.HasPrefix(p.Summary, tt.summary), p.Title, p.Summary, "want prefix", tt.summary)
+				assert.True(t, strings.HasPrefix(p.Now, tt.now), p.Title, p.Now, "want prefix", tt.now)
 			}
-			if !strings.HasPrefix(p.Summary, tt.summary) || !strings.HasPrefix(p.Now, tt.now) {
-				t.Errorf("%s: %s is labeled %q and %q, want %q and %q", name, p.Title, p.Summary, p.Now, tt.summary, tt.now)
-			}
-		}
+		})
 	}
 }

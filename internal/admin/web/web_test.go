@@ -25,7 +25,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A site is a handler with a Redis of its own.
+const (
+	baseURL     = "http://127.0.0.1:7575"
+	jobStateTTL = "7776000000" // 90 days, in milliseconds
+)
+
+// A site is a dashboard handler with its own Redis server.
 type site struct {
 	t     *testing.T
 	redis *redistest.Server
@@ -33,51 +38,58 @@ type site struct {
 	http  http.Handler
 }
 
-func newSite(t *testing.T, change func(*web.Config)) *site {
+func newSite(t *testing.T, configure func(*web.Config)) *site {
 	t.Helper()
 	s := &site{t: t, redis: redistest.Start(t)}
 	rdb := redis.NewClient(&redis.Options{Addr: s.redis.Addr(), MaxRetries: -1, DialerRetries: 1})
 	var err error
 	s.locks, err = lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Label: "web-1"})
 	require.NoError(t, err)
+
 	c := monitor.NewCollector(s.locks)
 	c.SetTimeout(time.Hour)
 	t.Cleanup(func() { c.Close(); _ = s.locks.Close(t.Context()); _ = rdb.Close() })
+
 	cfg := web.Config{Collector: c, Hosts: []string{"locks.example.com"}}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
 	s.http = web.Handler(cfg)
 	return s
 }
 
-// asks sends a request and returns the answer.
-func (s *site) asks(method, url string, header ...string) (int, string) {
+// addJob stores the state of a job in the schedule "nightly".
+func (s *site) addJob(name, when string) {
+	key := "lockkeeper:schedule:{nightly/" + name + "}:state"
+	s.redis.Do(s.t, "HSET", key, "when", when, "new", "1")
+	s.redis.Do(s.t, "PEXPIRE", key, jobStateTTL)
+}
+
+// request sends an anonymous request and returns the status and body. header alternates names and values.
+func (s *site) request(method, url string, header ...string) (int, string) {
 	s.t.Helper()
 	r := httptest.NewRequestWithContext(s.t.Context(), method, url, nil)
 	for i := 0; i+1 < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
+
 	w := httptest.NewRecorder()
 	s.http.ServeHTTP(w, r)
-	if w.Header().Get("Cache-Control") != "no-store" {
-		s.t.Errorf("%s may be cached", url)
-	}
+	assert.Equal(s.t, w.Header().Get("Cache-Control"), "no-store", url)
 	return w.Code, w.Body.String()
 }
 
-func TestPaths(t *testing.T) {
+func TestRoutesReturnStatusAndBody(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	for _, name := range []string{"orders", "a/b c"} {
 		_, err := s.locks.Mutex(name).Try(t.Context())
 		require.NoError(t, err)
 	}
-	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1")
-	s.redis.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
+	s.addJob("report", "cron 30 2 * * * UTC")
 	s.redis.Do(t, "RPUSH", "lockkeeper:schedule:{nightly/report}:runs", "8 tick 1 2000000 3000000 failed web-1\n<script>")
 	s.redis.Do(t, "ZADD", "lockkeeper:flush:{players}:dirty", "1", "player:1")
-	const local = "http://127.0.0.1:7575"
+
 	for _, tt := range []struct {
 		url  string
 		code int
@@ -124,45 +136,51 @@ func TestPaths(t *testing.T) {
 		{"/metrics", 404, "not found"},
 		{"/nope", 404, "not found"},
 	} {
-		code, body := s.asks("GET", local+tt.url)
-		assert.Equal(t, code, tt.code, tt.url)
-		assert.Contains(t, body, tt.want, tt.url)
+		t.Run(tt.url, func(t *testing.T) {
+			code, body := s.request("GET", baseURL+tt.url)
+			assert.Equal(t, code, tt.code, body)
+			assert.Contains(t, body, tt.want)
+		})
 	}
-	code, _ := s.asks("POST", local+"/api/v1/status")
-	assert.Equal(t, code, http.StatusMethodNotAllowed, "a POST to a page that only shows")
-	code, _ = s.asks("POST", local+"/api/v1/status", "Sec-Fetch-Site", "cross-site")
-	assert.Equal(t, code, http.StatusForbidden, "a POST of another site")
+
+	code, _ := s.request("POST", baseURL+"/api/v1/status")
+	assert.Equal(t, code, http.StatusMethodNotAllowed, "POST to a read-only route")
+	code, _ = s.request("POST", baseURL+"/api/v1/status", "Sec-Fetch-Site", "cross-site")
+	assert.Equal(t, code, http.StatusForbidden, "cross-site POST")
+
+	// During an outage, health checks fail, but the API serves the last known state.
 	s.redis.Kill()
-	redistest.WaitFor(t, "the checks know that Redis is away", func() bool {
-		ready, _ := s.asks("GET", local+"/readyz")
-		lock, text := s.asks("GET", local+"/check/lock/orders")
+	redistest.WaitFor(t, "the checks report that Redis is down", func() bool {
+		ready, _ := s.request("GET", baseURL+"/readyz")
+		lock, text := s.request("GET", baseURL+"/check/lock/orders")
 		return ready == 503 && lock == 503 && strings.HasPrefix(text, "NO ANSWER FROM REDIS since 20")
 	})
-	if code, body := s.asks("GET", local+"/api/v1/flush/players"); code != 200 || !strings.Contains(body, `"dirty":1`) {
-		t.Errorf("the last known state: %d %s", code, body)
-	}
+	code, body := s.request("GET", baseURL+"/api/v1/flush/players")
+	assert.Equal(t, code, http.StatusOK)
+	assert.Contains(t, body, `"dirty":1`)
 }
 
-// A retry is not called late, and a list that can't be read is not called empty.
-func TestPageSaysWhatIsKnown(t *testing.T) {
+func TestPagesAvoidMisleadingLabels(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
-	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1")
-	s.redis.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
-	s.redis.Do(t, "RPUSH", "lockkeeper:schedule:{nightly/report}:runs", "9 tick 1000 41000000 42000000 ok web-1", "8 tick 1000 1000000 2000000 failed web-1")
-	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/sync}:state", "when", "every 1h30m0s", "new", "1")
-	s.redis.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/sync}:state", "7776000000")
+	s.addJob("report", "cron 30 2 * * * UTC")
+	s.redis.Do(t, "RPUSH", "lockkeeper:schedule:{nightly/report}:runs",
+		"9 tick 1000 41000000 42000000 ok web-1", "8 tick 1000 1000000 2000000 failed web-1")
+	s.addJob("sync", "every 1h30m0s")
 	s.redis.Do(t, "ACL", "SETUSER", "default", "-scan")
-	for _, tt := range []struct{ path, has, lacks string }{
-		{"/schedules/nightly/report", "retry, 40s after", "40s late"},
-		{"/schedules/nightly/sync", "every 1h30m<", "30m0s"},
-		{"/schedules/nightly/other", "NOT FOUND", "BE READ"},
-		{"/", "BE READ", " found."},
-		{"/", "BE READ", "locks are held"},
+
+	for _, tt := range []struct{ name, path, want, unwanted string }{
+		{name: "retry is not late", path: "/schedules/nightly/report", want: "retry, 40s after", unwanted: "40s late"},
+		{name: "interval is abbreviated", path: "/schedules/nightly/sync", want: "every 1h30m<", unwanted: "30m0s"},
+		{name: "missing job is not unreadable", path: "/schedules/nightly/other", want: "NOT FOUND", unwanted: "BE READ"},
+		{name: "unreadable job list is not empty", path: "/", want: "BE READ", unwanted: " found."},
+		{name: "unreadable lock list is not empty", path: "/", want: "BE READ", unwanted: "locks are held"},
 	} {
-		_, body := s.asks("GET", "http://localhost"+tt.path)
-		assert.Contains(t, body, tt.has, tt.path)
-		assert.NotContains(t, body, tt.lacks, tt.path)
+		t.Run(tt.name, func(t *testing.T) {
+			_, body := s.request("GET", "http://localhost"+tt.path)
+			assert.Contains(t, body, tt.want)
+			assert.NotContains(t, body, tt.unwanted)
+		})
 	}
 }
 
@@ -172,15 +190,17 @@ func TestPageShowsAdvice(t *testing.T) {
 	holder, err := s.locks.Semaphore(flush.LockName("players"), 1, lockkeeper.WithTTL(time.Hour)).Try(t.Context())
 	require.NoError(t, err)
 	defer func() { _ = holder.Release(t.Context()) }()
+
 	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"scans":[{"table":"views","advice":"add follow: true"}]}`
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
-	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)+report)
-	s.open("/flush/players").shows("Advice for views: add follow: true")
+	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
+	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", inAnHour+report)
+
+	s.open("/flush/players").requireText("Advice for views: add follow: true")
 }
 
-// TestHosts: a request with a foreign host name is refused, since another site can make its name
-// point here.
-func TestHosts(t *testing.T) {
+// Rejecting unknown host names prevents DNS rebinding.
+func TestRequestsNeedKnownHostAndAuthentication(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, func(cfg *web.Config) {
 		cfg.Authenticate = func(next http.Handler) http.Handler {
@@ -193,9 +213,13 @@ func TestHosts(t *testing.T) {
 			})
 		}
 	})
+
+	const ok, rejected = http.StatusOK, http.StatusMisdirectedRequest
 	for host, want := range map[string]int{
-		"localhost": 200, "localhost:7575": 200, "LOCALHOST.": 200, "127.0.0.1:7575": 200, "[::1]:7575": 200, "[::1]": 200, "locks.example.com": 200, "Locks.Example.com:443": 200,
-		"evil.example.com": 421, "localhost.example.com:7575": 421, "127.0.0.1.example.com": 421, "": 421,
+		"localhost": ok, "localhost:7575": ok, "LOCALHOST.": ok,
+		"127.0.0.1:7575": ok, "[::1]:7575": ok, "[::1]": ok,
+		"locks.example.com": ok, "Locks.Example.com:443": ok,
+		"evil.example.com": rejected, "localhost.example.com:7575": rejected, "127.0.0.1.example.com": rejected, "": rejected,
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), "GET", "/healthz", nil)
 		r.Host = host
@@ -203,61 +227,68 @@ func TestHosts(t *testing.T) {
 		s.http.ServeHTTP(w, r)
 		assert.Equal(t, w.Code, want, host)
 	}
-	code, _ := s.asks("GET", "http://localhost/api/v1/locks")
+
+	code, _ := s.request("GET", "http://localhost/api/v1/locks")
 	assert.Equal(t, code, http.StatusUnauthorized, "without a user")
-	code, _ = s.asks("GET", "http://localhost/api/v1/locks", "Authorization", "x")
+	code, _ = s.request("GET", "http://localhost/api/v1/locks", "Authorization", "x")
 	assert.Equal(t, code, http.StatusOK)
 }
 
-// Over plain HTTP, browsers send only Origin. It counts as the server's own if a proxy explains why Host differs.
-func TestOrigins(t *testing.T) {
+// Over plain HTTP, browsers send Origin but not Sec-Fetch-Site. Origin may differ from Host if a proxy explains it.
+func TestCrossOriginActionsAreRejected(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, func(cfg *web.Config) { cfg.Hosts = []string{"ops.test", "exact.test:8080"} })
-	const direct, proxied = "Accept", "X-Forwarded-For"
+
+	const direct, proxied = "Accept", "X-Forwarded-For" // an irrelevant header, and one that reveals a proxy
 	for _, tt := range []struct {
 		host, origin, header string
-		isOwn                bool
+		allowed              bool
 	}{
-		{"ops.test:8080", "http://ops.test:8080", direct, true},
-		{"ops.test", "http://ops.test:8080", proxied, true},
-		{"10.0.0.5", "http://10.0.0.5:8080", proxied, true},
-		{"127.0.0.1:7575", "http://OPS.test", proxied, true},
-		{"127.0.0.1:7575", "http://exact.test:8080", direct, true},
-		{"exact.test", "http://exact.test:8080", proxied, true},
+		{host: "ops.test:8080", origin: "http://ops.test:8080", header: direct, allowed: true},
+		{host: "ops.test", origin: "http://ops.test:8080", header: proxied, allowed: true},
+		{host: "10.0.0.5", origin: "http://10.0.0.5:8080", header: proxied, allowed: true},
+		{host: "127.0.0.1:7575", origin: "http://OPS.test", header: proxied, allowed: true},
+		{host: "127.0.0.1:7575", origin: "http://exact.test:8080", header: direct, allowed: true},
+		{host: "exact.test", origin: "http://exact.test:8080", header: proxied, allowed: true},
 
-		{"exact.test", "http://exact.test:9999", proxied, false},
-		{"ops.test", "http://ops.test:9999", direct, false},
-		{"ops.test:8080", "http://ops.test:9999", proxied, false},
-		{"ops.test:8080", "http://ops.test", proxied, false},
-		{"10.0.0.5:7575", "http://ops.test", direct, false},
-		{"ops.test", "http://evil.test", proxied, false},
-		{"ops.test", "http://ops.test.evil.test", proxied, false},
-		{"ops.test", "null", proxied, false},
-		{"127.0.0.1:7575", "http://192.0.2.1", proxied, false},
-		{"127.0.0.1:7575", "http://localhost:3000", proxied, false},
-		{"ops.test", "http://ops.test:8080", "Sec-Fetch-Site", false},
+		{host: "exact.test", origin: "http://exact.test:9999", header: proxied},
+		{host: "ops.test", origin: "http://ops.test:9999", header: direct},
+		{host: "ops.test:8080", origin: "http://ops.test:9999", header: proxied},
+		{host: "ops.test:8080", origin: "http://ops.test", header: proxied},
+		{host: "10.0.0.5:7575", origin: "http://ops.test", header: direct},
+		{host: "ops.test", origin: "http://evil.test", header: proxied},
+		{host: "ops.test", origin: "http://ops.test.evil.test", header: proxied},
+		{host: "ops.test", origin: "null", header: proxied},
+		{host: "127.0.0.1:7575", origin: "http://192.0.2.1", header: proxied},
+		{host: "127.0.0.1:7575", origin: "http://localhost:3000", header: proxied},
+		{host: "ops.test", origin: "http://ops.test:8080", header: "Sec-Fetch-Site"},
 	} {
-		_, body := s.asks("POST", "http://"+tt.host+"/api/v1/flush/f/now", "Origin", tt.origin, tt.header, "same-site")
-		isOwn := strings.Contains(body, "actions require authentication")
-		assert.Equal(t, isOwn, tt.isOwn, body)
-		assert.NotEqual(t, isOwn, strings.Contains(body, "cross-origin"), body)
+		t.Run(tt.origin+" to "+tt.host+" with "+tt.header, func(t *testing.T) {
+			_, body := s.request("POST", "http://"+tt.host+"/api/v1/flush/f/now", "Origin", tt.origin, tt.header, "same-site")
+
+			// A request that passes the origin check fails the next one, authentication.
+			assert.Equal(t, strings.Contains(body, "actions require authentication"), tt.allowed, body)
+			assert.Equal(t, strings.Contains(body, "cross-origin"), !tt.allowed, body)
+		})
 	}
 }
 
-// TestEvents: a browser gets changes until the server ends.
-func TestEvents(t *testing.T) {
+func TestEventsStreamUntilShutdown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	lease, err := s.locks.Mutex("orders").Try(t.Context())
 	require.NoError(t, err)
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- web.Serve(ctx, listener, s.http) }()
+
 	response, err := http.Get("http://" + listener.Addr().String() + "/api/v1/events")
 	require.NoError(t, err)
 	defer func() { _ = response.Body.Close() }()
+
 	lines := bufio.NewScanner(response.Body)
 	next := func() (e monitor.Event) {
 		t.Helper()
@@ -267,23 +298,27 @@ func TestEvents(t *testing.T) {
 				return e
 			}
 		}
-		t.Fatal("the stream has ended", lines.Err())
+		t.Fatalf("the stream ended (%v), want another event", lines.Err())
 		return e
 	}
+
 	e := next()
 	assert.Equal(t, e.Event, monitor.EventHeld)
 	assert.Equal(t, e.Name, "orders")
+
 	require.NoError(t, lease.Release(t.Context()))
-	if e := next(); e.Event != monitor.EventReleased || e.Before == nil || e.Before.Label != "web-1" {
-		t.Errorf("after the release: %+v", e)
-	}
+	e = next()
+	assert.Equal(t, e.Event, monitor.EventReleased)
+	require.NotEqual(t, e.Before, nil)
+	assert.Equal(t, e.Before.Label, "web-1")
+
 	stop()
 	assert.NoError(t, <-ended)
 	_, _ = io.Copy(io.Discard, response.Body) // the stream has ended
 }
 
-// TestRefusedWrites: while Redis refuses writes, the checks fail and the pages say why, but the server stays ready.
-func TestRefusedWrites(t *testing.T) {
+// While Redis rejects writes, health checks fail and pages show why, but the server stays ready.
+func TestChecksFailWhileRedisRejectsWrites(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1")
@@ -292,17 +327,21 @@ func TestRefusedWrites(t *testing.T) {
 	if strings.Contains(s.redis.Do(t, "INFO", "server").(string), "redis_version:6.") {
 		t.Skip("optional: Redis 6 lets scripts write without replicas")
 	}
+
 	for _, path := range []string{"", "flush/players", "schedule/nightly", "schedule/nightly/report", "lock/a?held=false"} {
-		code, body := s.asks("GET", "http://localhost/check/"+path)
-		if code != http.StatusServiceUnavailable || !strings.HasPrefix(body, monitor.StateNoWrites) {
-			t.Errorf("/check/%s: %d %s", path, code, body)
+		code, body := s.request("GET", "http://localhost/check/"+path)
+		assert.Equal(t, code, http.StatusServiceUnavailable, path)
+		if !strings.HasPrefix(body, monitor.StateNoWrites) {
+			t.Errorf("/check/%s: got %q, want prefix %q", path, body, monitor.StateNoWrites)
 		}
 	}
+
 	for _, path := range []string{"", "flush/players", "locks"} {
-		code, body := s.asks("GET", "http://localhost/"+path)
+		code, body := s.request("GET", "http://localhost/"+path)
 		assert.Equal(t, code, http.StatusOK, path)
 		assert.Contains(t, body, "<title>"+monitor.StateNoWrites, path)
 	}
-	code, body := s.asks("GET", "http://localhost/readyz")
+
+	code, body := s.request("GET", "http://localhost/readyz")
 	assert.Equal(t, code, http.StatusOK, body)
 }
