@@ -1,7 +1,6 @@
 package guard_test
 
 import (
-	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -19,37 +18,45 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestOtherDatabase: a process with another database than the job's does not work, unless
-// Config.AdoptDatabase allows it.
-func TestOtherDatabase(t *testing.T) {
+func adoptDatabase(cfg *flush.Config) { cfg.AdoptDatabase = true }
+
+func hasActiveWorker(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 }
+
+func TestOtherDatabaseIsRejectedUnlessAdopted(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	env.SetMarked("player:1", "name", "Ann")
 	env.RunPass()
+
 	other := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "SQLite"), env.Redis)
 	other.Fence = env.Fence
 	_, err := other.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
 	assert.ErrorIs(t, err, flush.ErrOtherDatabase)
-	// It does not stand for election either.
+
+	// Its worker doesn't take part in the leader election either.
 	wrong := other.StartWorker("wrong", other.Sink, nil)
-	env.WaitForStatus("it says why", func(s flush.Status) bool {
+	env.WaitForStatus("the worker reports the wrong database", func(s flush.Status) bool {
 		return len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
 	})
-	assert.LessOrEqual(t, wrong.Terms.Load(), 0, "it was elected")
+	assert.Equal(t, wrong.Terms.Load(), 0, "the worker must not be elected")
 	wrong.Stop()
-	adopting := other.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })
+
+	adopting := other.NewEngine(env.Conn, adoptDatabase)
 	other.RunPassWith(other.Begin(adopting))
-	other.AssertRows(flushtest.SelectPlayers, "1 Ann -") // it lacked what was written
+	other.AssertRows(flushtest.SelectPlayers, "1 Ann -") // existing keys are written again
+
 	_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(9))
-	assert.ErrorIs(t, err, flush.ErrOtherDatabase, "the old one")
+	assert.ErrorIs(t, err, flush.ErrOtherDatabase, "the previous database")
 }
 
-// copyTo returns the job in another database, which has the same rows in lockkeeper_fence.
+// copyTo copies lockkeeper_fence to another database, and returns the same job on that database.
 func copyTo(env *flushtest.Env, database storetest.Database) *flushtest.Env {
 	env.T.Helper()
 	copied := flushtest.NewEnvOn(env.T, database, env.Redis, env.Config.Mappings...)
 	copied.Fence = env.Fence
-	for _, row := range flushtest.QueryLines(env.T, env.DB, "SELECT resource, fence, owner, epoch, claimed_at FROM lockkeeper_fence", "\n") {
+
+	const selectClaims = "SELECT resource, fence, owner, epoch, claimed_at FROM lockkeeper_fence"
+	for _, row := range flushtest.QueryLines(env.T, env.DB, selectClaims, "\n") {
 		values := strings.Split(row, "\n")
 		for i, v := range values {
 			if hex, isBytes := strings.CutPrefix(v, "x"); isBytes && database.IsMySQL() {
@@ -58,17 +65,18 @@ func copyTo(env *flushtest.Env, database storetest.Database) *flushtest.Env {
 				values[i] = "'" + v + "'"
 			}
 		}
-		storetest.Exec(env.T, copied.DB, "INSERT INTO lockkeeper_fence VALUES ("+strings.Join(values, ", ")+")")
+		copied.Exec("INSERT INTO lockkeeper_fence VALUES (" + strings.Join(values, ", ") + ")")
 	}
 	return copied
 }
 
-func wantOtherDatabase(env *flushtest.Env, words string) {
+// assertOtherDatabase checks that a new worker rejects its database for the given reason.
+func assertOtherDatabase(env *flushtest.Env, reason string) {
 	env.T.Helper()
-	_, err := env.NewEngine(env.Conn, nil).Begin(env.T.Context(), storetest.NewHolder(lockkeeper.Fence(env.Fence.Add(1))))
-	if !errors.Is(err, flush.ErrOtherDatabase) || !strings.Contains(err.Error(), words) {
-		env.T.Errorf("the term began with %v, want ErrOtherDatabase with %q", err, words)
-	}
+	holder := storetest.NewHolder(lockkeeper.Fence(env.Fence.Add(1)))
+	_, err := env.NewEngine(env.Conn, nil).Begin(env.T.Context(), holder)
+	assert.ErrorIs(env.T, err, flush.ErrOtherDatabase)
+	assert.ErrorContains(env.T, err, reason)
 }
 
 func TestCopyIsNotTheJobsDatabase(t *testing.T) {
@@ -77,36 +85,39 @@ func TestCopyIsNotTheJobsDatabase(t *testing.T) {
 		env.RunPass()
 		copied := copyTo(env, storetest.NewDatabase(t, env.Database.Kind.String()))
 		env.SetMarked("player:1", "name", "Ann")
-		wantOtherDatabase(copied, "a copy")
+
+		assertOtherDatabase(copied, "a copy")
 		_, err := copied.NewEngine(env.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{})
 		assert.ErrorIs(t, err, flush.ErrOtherDatabase, "a load from the copy")
 		env.RunPass()
 
-		copied.Begin(copied.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
-		wantOtherDatabase(env, "a copy")
+		copied.Begin(copied.NewEngine(env.Conn, adoptDatabase))
+		assertOtherDatabase(env, "a copy")
 		copied.RunPass()
 		copied.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 	})
 }
 
-// On another server, a copy can have the same name and address as the original. It shows by the writes that it lacks.
-func TestStandbyProvesItsDatabase(t *testing.T) {
+// On another server, a copy can have the same name and address as the original. Only missing writes reveal it.
+func TestStandbyDetectsCopyOfDatabase(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "a second server")
-	newPlace := func() storetest.Database {
+	newServer := func() storetest.Database {
 		return storetest.Database{Kind: sqlfence.Postgres, URL: sqltest.Start(t, sqltest.Postgres).NewDatabase(t)}
 	}
-	env := flushtest.NewEnvOn(t, newPlace(), flushtest.StartRedis(t))
+	env := flushtest.NewEnvOn(t, newServer(), flushtest.StartRedis(t))
 	active := env.StartWorker("production", env.Sink, nil)
-	env.WaitForStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
-	copied := copyTo(env, newPlace())
+	env.WaitForStatus("the worker is active", hasActiveWorker)
+
+	copied := copyTo(env, newServer())
 	staging := copied.StartWorker("staging", copied.Sink, func(cfg *flush.Config) { cfg.Label = "staging" })
 	env.WaitForStatus("the standby says that it has a copy", func(s flush.Status) bool {
 		return len(s.Members) == 2 && strings.Contains(s.Members[1].Trouble, "is a copy")
 	})
+
 	active.Stop()
-	wantOtherDatabase(copied, "a copy")
-	assert.LessOrEqual(t, staging.Terms.Load(), 0, "the worker of the copy was active")
+	assertOtherDatabase(copied, "a copy")
+	assert.Equal(t, staging.Terms.Load(), 0, "the copy's worker must not be elected")
 	staging.Stop()
 	env.RunPass()
 }
@@ -116,22 +127,28 @@ func TestRestartedOrMovedDatabaseNeedsNoOperator(t *testing.T) {
 	t.Run("SQLite", func(t *testing.T) {
 		env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 		env.RunPass()
+
 		env.RequireNoError(env.DB.Close())
 		env.RequireNoError(os.Rename(env.File, env.File+".moved"))
 		env.DB = storetest.OpenFile(t, env.File+".moved")
 		env.Sink = env.NewSink(env.DB)
+
 		env.RunPass()
 	})
+
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testcost.Long(t, "the restart of a server")
 		server := sqltest.Start(t, sqltest.Postgres)
-		env := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t))
+		database := storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t))
 		env.Sink.SetAddress("direct")
 		env.RunPass()
+
 		server.Kill()
 		env.RequireNoError(server.Restart())
 		env.Sink = env.NewSink(env.Database.Open(t))
 		env.Sink.SetAddress("through a pooler")
+
 		env.RunPass()
 	})
 }
@@ -139,22 +156,24 @@ func TestRestartedOrMovedDatabaseNeedsNoOperator(t *testing.T) {
 func TestDroppedTablesAreNamed(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		s := env.NewSession()
+		session := env.NewSession()
 		env.Do("RPUSH", "log", "a")
-		env.RunPassWith(s)
-		storetest.Exec(t, env.DB, "DROP TABLE lockkeeper_parked")
-		storetest.Exec(t, env.DB, "DROP TABLE lockkeeper_fence")
+		env.RunPassWith(session)
+
+		env.Exec("DROP TABLE lockkeeper_parked")
+		env.Exec("DROP TABLE lockkeeper_fence")
 		env.Do("RPUSH", "log", "b")
-		_, _ = s.Pass(t.Context()) // its transaction fails
-		_, err := s.Pass(t.Context())
+		_, _ = session.Pass(t.Context()) // its transaction fails
+		_, err := session.Pass(t.Context())
 		require.ErrorIs(t, err, sqlfence.ErrNoTable)
 		assert.Contains(t, err.Error(), "(lockkeeper_fence, lockkeeper_parked) were dropped")
+
 		env.RequireNoError(env.Sink.Migrate(t.Context()))
-		wantOtherDatabase(env, "recreated")
+		assertOtherDatabase(env, "recreated")
 	}, flushtest.LogQueue())
 }
 
-// A new name keeps the OID: https://www.postgresql.org/docs/current/sql-alterdatabase.html
+// A renamed database keeps its OID: https://www.postgresql.org/docs/current/sql-alterdatabase.html
 func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "a server of its own")
@@ -163,18 +182,19 @@ func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	require.NoError(t, err)
 	env := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
 	env.RunPass()
+
 	env.RequireNoError(env.DB.Close())
 	env.RequireNoError(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
 	env.DB = storetest.Database{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
 	env.Sink = env.NewSink(env.DB)
+
 	env.SetMarked("player:1", "name", "Ann")
 	env.RunPass()
 	env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
-// If a database file is deleted or replaced while a worker uses it, no change is acknowledged that
-// only the old file has.
-func TestFileReplaced(t *testing.T) {
+// If a SQLite file is deleted or replaced while in use, changes that reach only the old file must not be acknowledged.
+func TestReplacedDatabaseFileLosesNoChange(t *testing.T) {
 	t.Parallel()
 	newFile := func(t *testing.T, file string) {
 		storetest.Exec(t, storetest.OpenFile(t, file), "CREATE TABLE something (else_ INTEGER)")
@@ -186,9 +206,9 @@ func TestFileReplaced(t *testing.T) {
 			require.NoError(t, err)
 			guard := database.Guard(env.DB)
 			env.Sink.Guard(guard)
-			s := env.NewSession()
+			session := env.NewSession()
 			env.SetMarked("player:1", "name", "before")
-			env.RunPassWith(s)
+			env.RunPassWith(session)
 
 			for _, suffix := range []string{"", "-wal", "-shm"} {
 				require.NoError(t, os.Remove(env.File+suffix))
@@ -197,23 +217,26 @@ func TestFileReplaced(t *testing.T) {
 				newFile(t, env.File)
 			}
 			env.SetMarked("player:2", "name", "after")
-			_, err = s.Pass(t.Context())
+			_, err = session.Pass(t.Context())
 			require.ErrorIs(t, err, want)
 			env.AssertDirtyAndParked(1, 0)
 			if want == store.ErrMissing {
-				require.Error(t, env.Sink.Migrate(t.Context()), "an open database makes a new file")
+				require.Error(t, env.Sink.Migrate(t.Context()), "an open database must not recreate its file")
 				newFile(t, env.File)
 			}
 
 			// The next use opens the new file.
 			require.NoError(t, env.Sink.Migrate(t.Context()))
-			_, err = s.Pass(t.Context())
-			require.Error(t, err, "the old term goes on in a new file")
-			// The next worker does not take the new file for the old one.
-			_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(lockkeeper.Fence(env.Fence.Add(1))))
+			_, err = session.Pass(t.Context())
+			require.Error(t, err, "the old term must not continue in the new file")
+
+			// The next worker doesn't mistake the new file for the old one.
+			holder := storetest.NewHolder(lockkeeper.Fence(env.Fence.Add(1)))
+			_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), holder)
 			assert.ErrorIs(t, err, flush.ErrOtherDatabase)
+
 			_ = guard() // it reports the new file once
-			next := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
+			next := env.Begin(env.NewEngine(env.Conn, adoptDatabase))
 			_, err = next.Pass(t.Context())
 			require.NoError(t, err)
 			env.AssertRows(flushtest.SelectPlayers, "1 before -;2 after -")
@@ -222,31 +245,35 @@ func TestFileReplaced(t *testing.T) {
 	}
 }
 
-func TestCopyDoesNotTakeTheJobAfterFlushDB(t *testing.T) {
+func TestCopyOfDatabaseIsStillRejectedAfterFlushDB(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), viewIncrements("views:{id}")).CreatePosts()
 	env.RunPass()
 	copied := copyTo(env, storetest.NewDatabase(t, env.Database.Kind.String())).CreatePosts()
+
 	env.Do("FLUSHDB")
 	env.Do("INCR", "views:1")
-	wantOtherDatabase(copied, "a copy")
+
+	assertOtherDatabase(copied, "a copy")
 	env.RunPass()
 	env.AssertRows(flushtest.SelectViews, "101;200;300")
 }
 
-// mariadb-dump makes a table, and fills it with a later statement. A row that a worker adds in between ends the restore.
-func TestWorkerLeavesATableToItsDump(t *testing.T) {
+// mariadb-dump creates a table and fills it in a later statement. A row inserted in between would abort the restore.
+func TestWorkerInsertsNoClaimWhileDumpIsRestored(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.Do("RPUSH", "log", "a")
-		s := env.NewSession()
-		env.RunPassWith(s)
+		session := env.NewSession()
+		env.RunPassWith(session)
+
 		env.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
 		env.Do("RPUSH", "log", "b")
-		_, err := s.Pass(t.Context())
-		assert.Error(t, err, "a pass has succeeded without a claim")
+		_, err := session.Pass(t.Context())
+		assert.Error(t, err, "a pass must fail without a claim")
 		_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(100))
 		assert.ErrorIs(t, err, flush.ErrOtherDatabase)
+
 		env.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
 		env.RunPass()
 		env.AssertRows(flushtest.SelectLines, "a;b")

@@ -1,7 +1,6 @@
 package guard_test
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,57 +8,71 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
+
+// viewIncrements consumes counters and adds them to post.views.
+func viewIncrements(keys string) flush.Mapping {
+	const takes, adds = true, true
+	return flushtest.ViewTotals(keys, takes, adds)
+}
+
+// latestViews consumes values and overwrites post.views.
+func latestViews(keys string) flush.Mapping {
+	const takes, adds = true, false
+	return flushtest.ViewTotals(keys, takes, adds)
+}
 
 func TestFlushDBDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
-	e := env.NewEngine(env.Conn, nil)
+	engine := env.NewEngine(env.Conn, nil)
+
 	for _, line := range []string{"a", "b", "c"} {
 		env.Do("RPUSH", "log", line)
-		env.RunPassWith(env.Begin(e))
+		env.RunPassWith(env.Begin(engine))
 		env.Do("FLUSHDB")
 	}
 	env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptEmpty(t.Context())) // as a script does
 	env.Do("RPUSH", "log", "d")
-	env.RunPassWith(env.Begin(e))
+	env.RunPassWith(env.Begin(engine))
 	env.AssertRows(flushtest.SelectLines, "a;b;c;d")
 
-	env.RequireNoError(e.Pause(t.Context(), flush.Pause{Reason: "a migration"}))
+	env.RequireNoError(engine.Pause(t.Context(), flush.Pause{Reason: "a migration"}))
 	env.Do("FLUSHDB")
-	if _, err := env.Begin(e).Pass(t.Context()); !errors.Is(err, flush.ErrPaused) || errors.Is(err, flush.ErrEmptied) {
-		t.Errorf("the pause has not outlasted FLUSHDB: %v", err)
-	}
+	_, err := env.Begin(engine).Pass(t.Context())
+	assert.ErrorIs(t, err, flush.ErrPaused, "the pause must survive FLUSHDB")
+	assert.NotErrorIs(t, err, flush.ErrEmptied)
 	env.AssertLosses("redis_emptied")
 
 	server.Restart() // a new worker knows only that the job was paused
 	env.RequireHalted(env.NewSession())
 }
 
-// A new process can't know what FLUSHDB has erased. It goes on only if the database knows it as it is.
+// A new process can't know what FLUSHDB erased. It continues only if the database shows no edit and no pause.
 func TestFlushDBHidesNoEditAndNoPause(t *testing.T) {
 	t.Parallel()
-	for name, next := range map[string]func(env *flushtest.Env) *flushtest.Env{
-		"an edit": func(env *flushtest.Env) *flushtest.Env {
-			env.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
-			return env
-		},
-		"a pause": func(env *flushtest.Env) *flushtest.Env {
-			env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(env.T.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
+	for name, change := range map[string]func(env *flushtest.Env){
+		"an edit": func(env *flushtest.Env) { env.EditMappings(latestViews("views:{id}")) },
+		"a pause": func(env *flushtest.Env) {
+			pause := flush.Pause{Table: "post", Reason: "a migration"}
+			env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(env.T.Context(), pause))
 			env.RunPass()
-			return env
 		},
-		"nothing": func(env *flushtest.Env) *flushtest.Env { return env },
+		"nothing": func(*flushtest.Env) {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+			rdb := flushtest.NewClient(t, redistest.Start(t).Addr())
+			env := flushtest.NewEnv(t, rdb, viewIncrements("views:{id}")).CreatePosts()
 			env.RunPass()
-			env = next(env)
+
+			change(env)
 			env.Do("FLUSHDB")
 			env.Do("INCR", "views:1")
+
 			if name == "nothing" {
 				env.RunPass()
 				env.AssertRows(flushtest.SelectViews, "101;200;300")
@@ -74,51 +87,62 @@ func TestFlushDBHidesNoEditAndNoPause(t *testing.T) {
 func TestFlushOfOnePrimaryDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the losses of a cluster")
-	c := flushtest.StartCluster(t)
-	env := flushtest.NewEnv(t, c.Client, flushtest.ViewKeys()).CreatePosts()
-	for round, node := range c.Nodes {
-		s := env.NewSession()
-		for day := range 10 {
+	cluster := flushtest.StartCluster(t)
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.ViewKeys()).CreatePosts()
+	const initialViews, days = 100, 10
+	const selectViews = "SELECT views FROM post WHERE id = 1"
+
+	for round, node := range cluster.Nodes {
+		session := env.NewSession()
+		for day := range days {
 			env.Do("INCR", fmt.Sprintf("views:%d:1", day))
 		}
-		env.WaitFor("the job goes on", func() bool {
-			_, err := s.Pass(t.Context())
-			return err == nil && flushtest.QueryText(t, env.DB, "SELECT views FROM post WHERE id = 1") == strconv.Itoa(110+10*round)
+		env.WaitFor("the job continues", func() bool {
+			_, err := session.Pass(t.Context())
+			return err == nil && flushtest.QueryText(t, env.DB, selectViews) == strconv.Itoa(initialViews+days*(round+1))
 		})
 		node.Do(t, "FLUSHALL")
 	}
 	env.AssertLosses("redis_emptied")
 
 	// A script accepts the loss while no worker runs.
-	for round, node := range c.Nodes {
+	for round, node := range cluster.Nodes {
 		node.Do(t, "FLUSHALL")
 		env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptEmpty(t.Context()))
-		for day := range 10 {
+		for day := range days {
 			env.Do("INCR", fmt.Sprintf("views:%d:1", day))
 		}
 		env.RunPass()
-		env.AssertRows("SELECT views FROM post WHERE id = 1", strconv.Itoa(110+10*(len(c.Nodes)+round)))
+		env.AssertRows(selectViews, strconv.Itoa(initialViews+days*(len(cluster.Nodes)+round+1)))
 	}
 }
 
-func TestEmptyRestartOfAJobThatOnlyTakes(t *testing.T) {
+func TestRestartHaltsTakeOnlyJobUnlessRedisStartsEmpty(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		prepare func(env *flushtest.Env)
 		halts   bool
 	}{
-		"no data":                        {func(*flushtest.Env) {}, false},
-		"a snapshot from before the job": {func(env *flushtest.Env) { env.Do("SET", "other", 1); env.Do("SAVE") }, true},
+		"no data": {prepare: func(*flushtest.Env) {}},
+		"a snapshot from before the job": {
+			prepare: func(env *flushtest.Env) {
+				env.Do("SET", "other", 1)
+				env.Do("SAVE")
+			},
+			halts: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
 			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
-			c.prepare(env)
+			tt.prepare(env)
 			env.Do("RPUSH", "log", "a")
 			env.RunPass()
+
 			server.Restart()
 			env.Do("RPUSH", "log", "b")
-			if c.halts || !strings.Contains(fmt.Sprint(env.Do("INFO", "persistence")), "rdb_last_load_keys_loaded") {
+
+			if tt.halts || !strings.Contains(fmt.Sprint(env.Do("INFO", "persistence")), "rdb_last_load_keys_loaded") {
 				env.RequireHalted(env.NewSession())
 				return
 			}
@@ -135,36 +159,42 @@ func TestEmptyRestartOfAJobThatOnlyTakes(t *testing.T) {
 func TestEmptyRestartAcceptsNoRestore(t *testing.T) {
 	t.Parallel()
 	for _, isSameProcess := range []bool{true, false} {
-		server := redistest.Start(t)
-		env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
-		loseCommits(env)
-		wantRestored(env, flush.Gap{Older: "database", Entries: 2})
-		e := env.NewEngine(env.Conn, nil)
-		_, _ = env.Begin(e).Pass(t.Context()) // it finds the halt
-		server.Restart()
-		if !isSameProcess {
-			e = env.NewEngine(env.Conn, nil)
-		}
-		env.Do("RPUSH", "log", "e")
-		env.RequireHalted(env.Begin(e))
-		env.AssertRows(flushtest.SelectLines, "a")
+		t.Run(fmt.Sprint("isSameProcess=", isSameProcess), func(t *testing.T) {
+			server := redistest.Start(t)
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
+			loseCommits(env)
+			assertTakesHalt(env, flush.Gap{Older: "database", Entries: 2})
+			engine := env.NewEngine(env.Conn, nil)
+			_, _ = env.Begin(engine).Pass(t.Context()) // it finds the halt
+
+			server.Restart()
+			if !isSameProcess {
+				engine = env.NewEngine(env.Conn, nil)
+			}
+			env.Do("RPUSH", "log", "e")
+
+			env.RequireHalted(env.Begin(engine))
+			env.AssertRows(flushtest.SelectLines, "a")
+		})
 	}
 }
 
-func TestEmptyRestartOfAPrimary(t *testing.T) {
+func TestEmptyRestartOfPrimaryDoesNotHaltTakeOnlyJob(t *testing.T) {
 	t.Parallel()
-	testcost.Long(t, "the other tests that write a witness to each slot")
-	c := flushtest.StartCluster(t)
-	env := flushtest.NewEnv(t, c.Client, flushtest.LogQueue())
+	testcost.Long(t, "the other tests that write a canary key to each slot")
+	cluster := flushtest.StartCluster(t)
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.LogQueue())
 	env.Do("RPUSH", "log", "a")
 	env.RunPass()
+
 	lines := "a"
-	for _, node := range c.Nodes {
-		c.RestartNode(t, node)
+	for _, node := range cluster.Nodes {
+		cluster.RestartNode(t, node)
 		env.Do("RPUSH", "log", "b")
 		env.RunPass()
 		lines += ";b"
 		env.AssertRows(flushtest.SelectLines, lines)
 	}
+
 	env.AssertLosses("redis_emptied")
 }

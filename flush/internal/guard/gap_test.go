@@ -1,7 +1,6 @@
 package guard_test
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,7 +29,7 @@ func loseCommits(env *flushtest.Env) {
 	env.Do("RPUSH", "log", "d")
 }
 
-// The job has accepted one loss, and has written nothing since. That must not hide the next one.
+// An accepted loss must not hide the next one, even if the job has written nothing in between.
 func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
@@ -38,48 +37,56 @@ func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	loseCommits(env)
 	env.Do("DEL", "log")
 	env.RunPass()
-	storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_taken")
+
+	env.Exec("DELETE FROM lockkeeper_taken")
 	env.RunPass()
+
 	losses := env.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "up to 3 taken")
 	assert.Contains(t, losses[0].Text, "up to 2 more")
 }
 
-// The IDs that earlier releases gave to batches do not tell how many entries are lost.
+// The batch IDs of earlier releases don't show how many entries were lost.
 func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	env.Config.AcceptRestored = true
 	env.Do("RPUSH", "log", "a")
 	env.RunPass()
-	storetest.Exec(t, env.DB, "UPDATE lockkeeper_taken SET position = '0-1'")
+
+	env.Exec("UPDATE lockkeeper_taken SET position = '0-1'")
 	env.RunPass()
 	env.AssertLosses("entries")
-	storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_taken")
+
+	env.Exec("DELETE FROM lockkeeper_taken")
 	env.RunPass()
 	losses := env.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "an unknown number more")
 }
 
-func wantRestored(env *flushtest.Env, want flush.Gap) {
+// assertTakesHalt runs a worker until its take mappings halt, and checks the gap that it reports.
+func assertTakesHalt(env *flushtest.Env, want flush.Gap) {
 	env.T.Helper()
 	worker := env.StartWorker("halts", env.Sink, nil)
 	env.WaitForStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
 	worker.Stop()
-	status := env.ReadStatus()
-	if got := status.Gap; got == nil || got.Older != want.Older || got.Entries != want.Entries || got.Seconds < 1 {
-		env.T.Errorf("the status has the gap %+v, want %+v", got, want)
-	}
+
+	gap := env.ReadStatus().Gap
+	require.NotEqual(env.T, gap, nil)
+	assert.Equal(env.T, gap.Older, want.Older)
+	assert.Equal(env.T, gap.Entries, want.Entries)
+	assert.GreaterOrEqual(env.T, gap.Seconds, 1)
 }
 
 func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		loseCommits(env)
-		wantRestored(env, flush.Gap{Older: "database", Entries: 2})
+		assertTakesHalt(env, flush.Gap{Older: "database", Entries: 2})
 		env.AssertRows(flushtest.SelectLines, "a")
+
 		env.Config.AcceptRestored = true
 		env.RunPass()
 		env.AssertRows(flushtest.SelectLines, "a;d")
@@ -87,14 +94,18 @@ func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 	}, flushtest.LogQueue())
 }
 
-// A recovery ends with a new timeline, as a promotion does: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
+// A recovery ends with a new timeline, as a promotion does:
+// https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
 func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the restart of a server")
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.Durable(), sqltest.Args("-c", "restore_command=false"))
-	env := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
+	database := storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}
+	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), flushtest.LogQueue())
 	loseCommits(env)
-	env.RequireNoError(os.WriteFile(filepath.Join(storetest.QueryValue[string](t, env.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
+
+	dataDir := storetest.QueryValue[string](t, env.DB, "SHOW data_directory")
+	env.RequireNoError(os.WriteFile(filepath.Join(dataDir, "recovery.signal"), nil, 0o666))
 	server.Kill()
 	env.RequireNoError(server.Restart())
 	env.DB = env.Database.Open(t)
@@ -102,17 +113,17 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	env.Do("DEL", "log")
 	env.RunPass()
 	env.RunPass()
+
 	losses := env.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "up to 2 taken entries")
 
-	storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
-	if _, err := env.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
-		t.Errorf("after a restore, the pass returned %v", err)
-	}
+	env.Exec("DELETE FROM lockkeeper_taken") // that failover explains no later loss
+	_, err := env.NewSession().Pass(t.Context())
+	assert.ErrorIs(t, err, flush.ErrRestored)
 }
 
-// rollBackBoth brings back a snapshot with an older score, and with a line that is written.
+// rollBackBoth restores a Redis snapshot that has an older score, and a queue entry that was already written.
 func rollBackBoth(t *testing.T) *flushtest.Env {
 	server := redistest.Start(t)
 	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
@@ -130,28 +141,32 @@ func rollBackBoth(t *testing.T) *flushtest.Env {
 func TestOneIncidentShowsBothHalts(t *testing.T) {
 	t.Parallel()
 	env := rollBackBoth(t)
-	wantRestored(env, flush.Gap{Older: "redis", Entries: 1})
+
+	assertTakesHalt(env, flush.Gap{Older: "redis", Entries: 1})
 	halt := env.ReadStatus().Emptied
 	require.NotEqual(t, halt, nil)
 	assert.Greater(t, halt.LostSeconds, 0)
-	assert.False(t, halt.LostAt.IsZero())
+	assert.False(t, halt.LostAt.IsZero(), "the halt must record the time of the loss")
+
 	env.AcceptEmpty()
 	env.RunPass()
 	env.AssertRows(flushtest.SelectPoints, "ann 10")
 	env.AssertRows(flushtest.SelectLines, "a;b;b")
 }
 
-func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
+func TestAcceptRestoredRevertsNoRow(t *testing.T) {
 	t.Parallel()
 	env := rollBackBoth(t)
 	env.Config.AcceptRestored = true
 	const positions = "SELECT position FROM lockkeeper_taken"
 	written := storetest.QueryValue[string](t, env.DB, positions)
+
 	worker := env.StartWorker("halts", env.Sink, nil)
 	env.WaitForStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
 	worker.Stop()
 	env.RequireHalted(env.NewSession())
-	env.AssertRows(positions, written) // an operator may still bring back the newer Redis
+	env.AssertRows(positions, written) // an operator may still restore the newer Redis
+
 	env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
 	env.RunPass()
 	env.AssertRows(flushtest.SelectPoints, "ann 100")
@@ -161,23 +176,27 @@ func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
 
 func TestEntriesFromAfterARestoreAreWritten(t *testing.T) {
 	t.Parallel()
-	for _, before := range []string{"", "a"} {
-		env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-		s := env.NewSession()
-		if before != "" {
-			env.Do("RPUSH", "log", before)
-		}
-		env.RunPassWith(s)
-		restore := backUpTables(env, "lockkeeper_fence", "lockkeeper_taken", "log")
-		env.Do("RPUSH", "log", "b")
-		env.RunPassWith(s)
-		restore()
-		env.Do("RPUSH", "log", "c")
-		_, _ = s.Pass(t.Context()) // it takes the entry, and fails to write it
-		env.AssertReply("0", "LLEN", "log")
-		env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(t.Context()))
-		env.RunPass()
-		env.AssertRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
-		env.AssertDirtyAndParked(0, 0)
+	for name, before := range map[string]string{"empty backup": "", "backup with an entry": "a"} {
+		t.Run(name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+			session := env.NewSession()
+			if before != "" {
+				env.Do("RPUSH", "log", before)
+			}
+			env.RunPassWith(session)
+			restore := backUpTables(env, "lockkeeper_fence", "lockkeeper_taken", "log")
+			env.Do("RPUSH", "log", "b")
+			env.RunPassWith(session)
+
+			restore()
+			env.Do("RPUSH", "log", "c")
+			_, _ = session.Pass(t.Context()) // it takes the entry, and fails to write it
+			env.AssertReply("0", "LLEN", "log")
+
+			env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(t.Context()))
+			env.RunPass()
+			env.AssertRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
+			env.AssertDirtyAndParked(0, 0)
+		})
 	}
 }

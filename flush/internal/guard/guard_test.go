@@ -18,20 +18,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// TestRedisLostEverything: Redis restarts without data. The worker ends its term, and the next one
-// goes on.
-func TestRedisLostEverything(t *testing.T) {
+// Once the loss is accepted, the worker's term ends and the next worker continues.
+func TestEmptiedRedisHaltsJobUntilAccepted(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		s := env.NewSession()
+		session := env.NewSession()
 		env.SetMarked("player:1", "name", "Ann")
-		env.RunPassWith(s)
+		env.RunPassWith(session)
+
 		env.Do("FLUSHALL")
 		env.SetMarked("player:2", "name", "Bob")
-		env.RequireHalted(s)
+		env.RequireHalted(session)
 		env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+
 		env.AcceptEmpty()
-		_, err := s.Pass(t.Context())
+		_, err := session.Pass(t.Context())
 		flushtest.AssertFenced(t, err, "Redis has epoch")
 		env.RunPass()
 		env.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
@@ -39,28 +40,31 @@ func TestRedisLostEverything(t *testing.T) {
 	})
 }
 
-func TestHoldOutlastsTermsAndResume(t *testing.T) {
+func TestHaltSurvivesNewTermsAndResume(t *testing.T) {
 	t.Parallel()
 	env, _ := flushtest.NewEnvWithOnePlayer(t)
 	flushtest.EmptyRedisAndWrite(env)
+
 	_, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
 	assert.ErrorIs(t, err, flush.ErrEmptied, "a repair before a worker has noticed the loss")
 	env.RequireHalted(env.NewSession())
-	require.NoError(t, env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}))
+
+	require.NoError(t, env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "an inspection"}))
 	env.Resume("")
-	s := env.NewSession()
-	env.RequireHalted(s)
-	assert.NotEqual(t, env.Do("HGET", env.Keys().Control, "pause"), nil, "a worker of a released version would find no pause")
+	session := env.NewSession()
+	env.RequireHalted(session)
+	assert.NotEqual(t, env.Do("HGET", env.Keys().Control, "pause"), nil, "workers of earlier releases must see a pause")
 	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 
 	env.AcceptEmpty()
-	env.RunPassWith(s)
+	env.RunPassWith(session)
 	env.AssertRows(flushtest.SelectPlayers, "1 - 1")
+
 	flushtest.EmptyRedisAndWrite(env) // the decision was for one loss only
-	env.RequireHalted(s)
+	env.RequireHalted(session)
 }
 
-func TestHoldWhenRedisIsEmptiedDuringABatch(t *testing.T) {
+func TestJobHaltsIfRedisIsEmptiedDuringBatch(t *testing.T) {
 	t.Parallel()
 	env, _ := flushtest.NewEnvWithOnePlayer(t)
 	env.SetMarked("player:1", "points", "1001")
@@ -71,21 +75,28 @@ func TestHoldWhenRedisIsEmptiedDuringABatch(t *testing.T) {
 		}
 		return nil
 	}
+
 	env.RequireHalted(env.Begin(env.NewEngine(conn, nil)))
 	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }
 
-func TestAcceptEmptyInTheConfig(t *testing.T) {
+func TestAcceptEmptyConfigPreventsHalt(t *testing.T) {
 	t.Parallel()
 	env, _ := flushtest.NewEnvWithOnePlayer(t)
 	flushtest.EmptyRedisAndWrite(env)
+
 	env.Config.AcceptEmpty = true
 	env.RunPass()
+
 	env.AssertRows(flushtest.SelectPlayers, "1 - 1")
 }
 
-// fillUntilEvicted makes a server evict any key, and writes to a cache until isEvicted reports true. With allkeys-random, the
-// age of keys does not matter: https://redis.io/docs/latest/develop/reference/eviction/
+func hasEvictedKeys(t *testing.T, server *redis.Client) bool {
+	return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0")
+}
+
+// fillUntilEvicted enables eviction and writes cache keys until isEvicted reports true. With allkeys-random, the age of
+// a key doesn't matter: https://redis.io/docs/latest/develop/reference/eviction/
 func fillUntilEvicted(t *testing.T, server *redis.Client, tag string, isEvicted func() bool) {
 	t.Helper()
 	err := server.Do(t.Context(), "CONFIG", "SET", "maxmemory-policy", "allkeys-random").Err()
@@ -95,17 +106,17 @@ func fillUntilEvicted(t *testing.T, server *redis.Client, tag string, isEvicted 
 		server.ConfigSet(context.Background(), "maxmemory", "0")
 		server.ConfigSet(context.Background(), "maxmemory-policy", "noeviction")
 	})
+
 	for i := 0; !isEvicted(); i++ {
 		err := server.Set(t.Context(), fmt.Sprint("cache:{", tag, "}:", i), strings.Repeat("x", 10_000), 0).Err()
 		require.NoError(t, err)
 	}
 }
 
-// On a server that evicts, the job goes on without its control hash only if there is evidence against a loss. The test
-// deletes keys in the place of the server, which would pick them at random.
-func TestEvictedControl(t *testing.T) {
+// The test deletes the keys itself, because Redis would evict them at random.
+func TestEvictedControlHashHaltsJobUnlessLossIsRuledOut(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		isNewProcess, wasHalted, wasPaused, isEmpty, halts bool
 	}{
 		"the worker has just read it": {},
@@ -116,76 +127,93 @@ func TestEvictedControl(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			env, _ := flushtest.NewEnvWithOnePlayer(t)
-			server, e := env.Redis.(*redis.Client), env.NewEngine(env.Conn, nil)
-			fillUntilEvicted(t, server, "a", func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
-			env.Do("CONFIG", "SET", "maxmemory", map[bool]string{false: "9mb", true: "100mb"}[c.isEmpty]) // nothing more is evicted
-			env.AcceptEmpty()                                                                             // the server may have evicted the hash
-			if c.wasHalted {
-				env.Begin(e)
+			server := env.Redis.(*redis.Client)
+			engine := env.NewEngine(env.Conn, nil)
+			fillUntilEvicted(t, server, "a", func() bool { return hasEvictedKeys(t, server) })
+			maxMemory := "9mb" // just enough to stop the eviction
+			if tt.isEmpty {
+				maxMemory = "100mb"
+			}
+			env.Do("CONFIG", "SET", "maxmemory", maxMemory)
+			env.AcceptEmpty() // the server may have evicted the hash
+			if tt.wasHalted {
+				env.Begin(engine)
 				env.Do("DEL", env.Keys().Control, env.Keys().Epoch)
-				e = env.NewEngine(env.Conn, nil)
+				engine = env.NewEngine(env.Conn, nil)
 			}
-			if c.wasPaused {
-				env.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+			if tt.wasPaused {
+				env.RequireNoError(engine.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
 			}
-			env.Begin(e)
+			env.Begin(engine)
+
 			env.Do("DEL", env.Keys().Control)
-			if c.isNewProcess {
-				e = env.NewEngine(env.Conn, nil)
+			if tt.isNewProcess {
+				engine = env.NewEngine(env.Conn, nil)
 			}
 			env.SetMarked("player:1", "name", "Bea", "points", "1001")
-			if c.halts {
-				env.RequireHalted(env.Begin(e))
+
+			if tt.halts {
+				env.RequireHalted(env.Begin(engine))
 				return
 			}
-			env.RunPassWith(env.Begin(e))
-			env.AssertRows(flushtest.SelectPlayers, map[bool]string{false: "1 Bea 1001", true: "1 Ann 1000"}[c.wasPaused])
+			env.RunPassWith(env.Begin(engine))
+			want := "1 Bea 1001"
+			if tt.wasPaused {
+				want = "1 Ann 1000"
+			}
+			env.AssertRows(flushtest.SelectPlayers, want)
 		})
 	}
 }
 
 // emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
-func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	testcost.Long(t, "the other tests that write a witness to each slot")
-	env := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
+func emptiedOnCluster(t *testing.T, cluster *flushtest.Cluster) {
+	testcost.Long(t, "the other tests that write a canary key to each slot")
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.ScannedPlayers())
 	for i := range 30 {
 		env.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
 	}
-	s := env.NewSession()
-	env.ScanAndPass(s)
+	session := env.NewSession()
+	env.ScanAndPass(session)
 	const totals = "SELECT count(name), sum(score) FROM player"
-	sum, own := 30_000, c.NodeOf(env.Keys().Dirty)
+	sum := 30 * 1000
+	own := cluster.NodeOf(env.Keys().Dirty)
+
 	for _, emptied := range []int{(own + 1) % 3, own} {
-		c.Nodes[emptied].Do(t, "FLUSHALL")
+		cluster.Nodes[emptied].Do(t, "FLUSHALL")
 		kept := 0
 		for i := range 30 {
 			key := fmt.Sprint("player:", i)
 			env.Do("HINCRBY", key, "points", 1)
 			env.Do("SADD", env.Keys().Changed, key)
-			if c.NodeOf(key) != emptied {
+			if cluster.NodeOf(key) != emptied {
 				kept++
 			}
 		}
-		env.RequireHalted(s)
+		env.RequireHalted(session)
 		env.AssertRows(totals, fmt.Sprint("30 ", sum))
 
 		// The other primaries have newer values than the rows.
-		env.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
-		s, sum = env.NewSession(), sum+kept
-		env.ScanAndPass(s)
+		const haltEnds = true
+		want := flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept}
+		env.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, haltEnds, want)
+		sum += kept
+		session = env.NewSession()
+		env.ScanAndPass(session)
 		env.AssertRows(totals, fmt.Sprint("30 ", sum))
 	}
-	c.Nodes[(own+2)%3].Do(t, "FLUSHALL")
+
+	cluster.Nodes[(own+2)%3].Do(t, "FLUSHALL")
 	emptied, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink)
-	assert.True(t, emptied, "IsEmptied has not noticed the loss", err)
+	assert.True(t, emptied, "IsEmptied must detect the loss", err)
 	redistest.WaitFor(t, "an idle job notices the loss", func() bool {
-		_, err := s.Pass(t.Context())
+		_, err := session.Pass(t.Context())
 		return errors.Is(err, flush.ErrEmptied)
 	})
 	env.AcceptEmpty()
-	env.AssertStats(env.ScanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
+	env.AssertStats(env.ScanAndPass(session), flush.Stats{}) // lost keys don't count as deleted
 
-	c.Nodes[(own+1)%3].Do(t, "FLUSHALL")
+	cluster.Nodes[(own+1)%3].Do(t, "FLUSHALL")
 	for i := range 30 {
 		env.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 2)
 	}
@@ -195,37 +223,40 @@ func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	env.AssertRows(totals, "30 60")
 }
 
-// emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
-func emptiedWhilePlanting(t *testing.T, c *flushtest.Cluster) {
-	testcost.Long(t, "the other tests that write a witness to each slot")
-	env := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
+// emptiedDuringFirstLoad empties a primary while a load writes the canary keys, before the job's first term.
+func emptiedDuringFirstLoad(t *testing.T, cluster *flushtest.Cluster) {
+	testcost.Long(t, "the other tests that write a canary key to each slot")
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.ScannedPlayers())
 	var requests atomic.Int64
 	conn := flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func([]string) error {
 		if requests.Add(1) == 8000 { // the first pipelines may write nothing, because the servers lack the script
-			c.Nodes[(c.NodeOf(env.Keys().Dirty)+1)%3].Do(t, "FLUSHALL")
+			cluster.Nodes[(cluster.NodeOf(env.Keys().Dirty)+1)%3].Do(t, "FLUSHALL")
 		}
 		return nil
 	}}
-	if result, err := env.NewEngine(conn, nil).Load(t.Context(), env.Sink, flush.LoadOptions{}); err != nil || !result.HoldEnded {
-		t.Errorf("the load has not noticed the loss: %+v, %v", result, err)
-	}
+
+	result, err := env.NewEngine(conn, nil).Load(t.Context(), env.Sink, flush.LoadOptions{})
+
+	assert.NoError(t, err)
+	assert.True(t, result.HoldEnded, "the load must detect the loss", result)
 }
 
-// evictingCluster lets a primary evict most of its witnesses. The job goes on, also after a change of the policy, until
+// evictingCluster lets a primary evict most of its canary keys. The job continues, even after a policy change, until
 // that primary is really emptied.
-func evictingCluster(t *testing.T, c *flushtest.Cluster) {
-	testcost.Long(t, "the other tests that write a witness to each slot")
-	env := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
-	s := env.NewSession()
-	env.ScanAndPass(s)
-	evicting := (c.NodeOf(env.Keys().Dirty) + 1) % 3
+func evictingCluster(t *testing.T, cluster *flushtest.Cluster) {
+	testcost.Long(t, "the other tests that write a canary key to each slot")
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
+	session := env.NewSession()
+	env.ScanAndPass(session)
+	evicting := (cluster.NodeOf(env.Keys().Dirty) + 1) % 3
 	var keys []string
 	for i := 0; len(keys) < 60; i++ {
-		if key := fmt.Sprint("player:", i); c.NodeOf(key) == evicting {
+		if key := fmt.Sprint("player:", i); cluster.NodeOf(key) == evicting {
 			keys = append(keys, key)
 		}
 	}
-	server := flushtest.NewClient(t, c.Nodes[evicting].Addr())
+
+	server := flushtest.NewClient(t, cluster.Nodes[evicting].Addr())
 	fillUntilEvicted(t, server, keys[0], func() bool { return server.DBSize(t.Context()).Val() < 2000 })
 	server.ConfigSet(t.Context(), "maxmemory", "100mb")
 	for i, policy := range []string{"allkeys-random", "volatile-lru"} {
@@ -234,20 +265,19 @@ func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 			env.Do("HSET", key, "name", "Ann")
 		}
 		isEmptied, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink)
-		require.False(t, isEmptied, policy)
+		require.False(t, isEmptied, "eviction must not count as a loss", policy)
 		require.NoError(t, err, policy)
-		env.AssertStats(env.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
+		env.AssertStats(env.ScanAndPass(session), flush.Stats{Keys: 30, Upserts: 30})
 	}
-	if n := server.DBSize(t.Context()).Val(); n < 5000 {
-		t.Errorf("the primary has only %d keys, so it lacks witnesses", n)
-	}
+	assert.GreaterOrEqual(t, server.DBSize(t.Context()).Val(), 5000, "the canary keys must be written again")
+
 	server.FlushAll(t.Context())
 	env.Do("SADD", env.Keys().Changed, keys[0])
-	env.RequireHalted(s)
+	env.RequireHalted(session)
 
 	// As after a restart, nothing shows the loss once the primary evicts again. A load still brings its keys back.
 	server.ConfigResetStat(t.Context())
-	fillUntilEvicted(t, server, keys[0], func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
+	fillUntilEvicted(t, server, keys[0], func() bool { return hasEvictedKeys(t, server) })
 	server.ConfigSet(t.Context(), "maxmemory", "100mb")
 	env.Do("HSET", keys[0], "name", "a stub")
 	env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
@@ -260,12 +290,12 @@ func TestKeysOnCluster(t *testing.T) {
 	flushtest.RunOnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
 		"an emptied primary":   emptiedOnCluster,
 		"eviction":             evictingCluster,
-		"emptied at the start": emptiedWhilePlanting,
+		"emptied at the start": emptiedDuringFirstLoad,
 	})
 }
 
-// The first worker of a job begins between a command's look at Redis and its look at the database.
-func TestFirstWorkerIsNoLoss(t *testing.T) {
+// The job's first worker starts after a command has checked Redis, but before it checks the database.
+func TestStartOfFirstWorkerIsNotMistakenForLoss(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	_, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink) // loads the script
@@ -279,8 +309,10 @@ func TestFirstWorkerIsNoLoss(t *testing.T) {
 		}
 		return nil
 	}
+
 	isEmptied, err := env.NewEngine(tap, nil).IsEmptied(t.Context(), env.Sink)
-	assert.False(t, isEmptied)
+
 	assert.NoError(t, err)
-	assert.True(t, hasBegun)
+	assert.False(t, isEmptied, "a new job has lost nothing")
+	assert.True(t, hasBegun, "the worker must start during the check")
 }
