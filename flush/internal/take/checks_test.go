@@ -7,28 +7,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
-	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
+// Each case is named by the text that the pause's reason must contain.
 func TestNothingIsTakenAfterAMistake(t *testing.T) {
 	t.Parallel()
-	for reason, spoil := range map[string]func(env *flushtest.Env){
-		`no column "line"`: func(env *flushtest.Env) { storetest.Exec(env.T, env.DB, "ALTER TABLE log RENAME line TO text") },
+	for reason, misconfigure := range map[string]func(env *flushtest.Env){
+		`no column "line"`: func(env *flushtest.Env) { env.Exec("ALTER TABLE log RENAME line TO text") },
 		"allkeys-lru": func(env *flushtest.Env) {
 			env.Do("CONFIG", "SET", "maxmemory", "1gb")
 			env.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 		},
 		"nowhere": func(env *flushtest.Env) {
 			m := &env.Config.Mappings[0]
-			m.SQL, m.Values, m.Columns, m.Create = []string{"INSERT INTO nowhere VALUES (:line)"}, m.Columns, nil, false
+			m.SQL = []string{"INSERT INTO nowhere VALUES (:line)"}
+			m.Values, m.Columns = m.Columns, nil
+			m.Create = false
 		},
 		"LTRIM": func(env *flushtest.Env) { env.Do("ACL", "SETUSER", "default", "-ltrim") },
 	} {
 		t.Run(reason, func(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 			env.Do("RPUSH", "log", "a")
-			spoil(env)
+
+			misconfigure(env)
 			env.RunPass()
+
 			pauses := env.ReadStatus().Pauses
 			require.Len(t, pauses, 1)
 			assert.Contains(t, pauses[0].Reason, reason)
@@ -38,7 +42,7 @@ func TestNothingIsTakenAfterAMistake(t *testing.T) {
 	}
 }
 
-// Earlier releases take from these servers, so the worker goes on.
+// Earlier releases consumed from such servers, so the worker continues.
 func TestTakeWarnsOfEvictionThatItCannotRuleOut(t *testing.T) {
 	t.Parallel()
 	cache := redistest.Start(t, redistest.Args("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"))
@@ -46,10 +50,14 @@ func TestTakeWarnsOfEvictionThatItCannotRuleOut(t *testing.T) {
 		"optimistic-volatile": redistest.WithPolicy("optimistic-volatile").Start(t, redistest.Start(t)),
 		"allkeys-lru":         redistest.WithoutInfoInScripts().Start(t, cache),
 	} {
-		env := flushtest.NewEnv(t, flushtest.NewClient(t, addr), flushtest.LogQueue())
-		env.Do("RPUSH", "log", "a")
-		worker := env.StartWorker("a", env.Sink, nil)
-		env.WaitForRows(flushtest.SelectLines, "a")
-		worker.WaitForLog("disable eviction\" worker=a job=players policy=" + policy)
+		t.Run(policy, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, addr), flushtest.LogQueue())
+			env.Do("RPUSH", "log", "a")
+
+			worker := env.StartWorker("a", env.Sink, nil)
+
+			env.WaitForRows(flushtest.SelectLines, "a")
+			worker.WaitForLog("disable eviction\" worker=a job=players policy=" + policy)
+		})
 	}
 }

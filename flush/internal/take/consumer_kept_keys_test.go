@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// This file tests take of keys that stay in Redis: counters with KeepKeys, and streams.
+// This file tests take mappings whose keys stay in Redis: counters with KeepKeys, and streams.
 
 // Django's cache.incr raises an error if the key is missing: https://docs.djangoproject.com/en/5.1/topics/cache/
 func TestKeepKeysLeavesCountersAtZero(t *testing.T) {
@@ -22,19 +22,25 @@ func TestKeepKeysLeavesCountersAtZero(t *testing.T) {
 	scores := flushtest.WithKeepKeys(flushtest.ViewCounts())
 	scores.Keys, scores.Source = "scores", flush.SortedSets
 	stats := flush.Mapping{
-		Keys: "stats:{day}", Take: true, KeepKeys: true, Table: "post", Write: flush.Update, Key: []flush.Column{{Name: "id", Type: flush.Int64}},
-		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}, {Name: "likes", Type: flush.Int64, Merge: flush.Add}},
+		Keys: "stats:{day}", Take: true, KeepKeys: true, Table: "post", Write: flush.Update,
+		Key: []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{
+			{Name: "views", Type: flush.Int64, Merge: flush.Add},
+			{Name: "likes", Type: flush.Int64, Merge: flush.Add},
+		},
 	}
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		env.CreatePosts().Do("SET", "views:mon:1", 5, "EX", 1000)
+		env.CreatePosts()
+		env.Do("SET", "views:mon:1", 5, "EX", 1000)
 		env.Do("SET", "views:mon:2", "\x80\x04K\x05.")
 		env.Do("HSET", "views", "post_1", -2, "post_2", 0, "post_3", 30, "total", 9)
 		env.Do("ZADD", "scores", 40, "post_2")
 		env.Do("HSET", "stats:mon", "id", 3, "views", 1000, "likes", 0, "title", "c")
-		s := env.NewSession()
+
+		session := env.NewSession()
 		for range 2 {
-			failAtGuard(env, s, 2)
-			env.RunPassWith(s)
+			failPassAt(env, session, afterTx(1))
+			env.RunPassWith(session)
 			env.AssertRows(flushtest.SelectViews, "103;240;1330")
 		}
 		env.AssertReply("0", "GET", "views:mon:1")
@@ -48,46 +54,52 @@ func TestKeepKeysLeavesCountersAtZero(t *testing.T) {
 		env.Do("INCR", "views:mon:1")
 		env.Do("HINCRBY", "views", "post_2", 1)
 		env.Do("HINCRBY", "stats:mon", "likes", 1)
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		env.AssertRows("SELECT views, likes FROM post ORDER BY id", "104 0;241 0;1330 1")
 	}, flushtest.WithKeepKeys(flushtest.ViewKeys()), flushtest.WithKeepKeys(flushtest.ViewCounts()), scores, stats)
 }
 
-// Counters at 0 and an empty stream are no work that is left: not for a plan, a drain, or the status.
-func TestStayingKeysAreNoBacklog(t *testing.T) {
+// Counters at 0 and empty streams are not pending work for a plan, a drain or the status.
+func TestKeptKeysDoNotCountAsBacklog(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.WithKeepKeys(flushtest.ViewKeys()), flushtest.WithKeepKeys(flushtest.ViewCounts()), logStream("")).CreatePosts()
+	keys := flushtest.WithKeepKeys(flushtest.ViewKeys())
+	fields := flushtest.WithKeepKeys(flushtest.ViewCounts())
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), keys, fields, logStream("")).CreatePosts()
 	env.Do("SET", "views:mon:1", 0)
 	env.Do("HSET", "views", "post_1", 0)
 	env.Do("XADD", "log", "MAXLEN", 0, "*", "line", "a")
-	e := env.NewEngine(env.Conn, nil)
-	env.RequireNoError(e.AwaitScans(t.Context()))
-	wantTaken(env, 0)
+
+	engine := env.NewEngine(env.Conn, nil)
+	env.RequireNoError(engine.AwaitScans(t.Context()))
+	assertPlanTakes(env, 0)
 
 	env.Do("SET", "views:mon:2", 1)
-	wantTaken(env, 1)
-	assert.ErrorIs(t, e.AwaitScans(t.Context()), flush.ErrScanFailed, "without a worker")
+	assertPlanTakes(env, 1)
+	assert.ErrorIs(t, engine.AwaitScans(t.Context()), flush.ErrScanFailed, "without a worker")
+
 	env.StartWorkerWithShortLockTimeout()
-	env.WaitForStatus("each mapping is scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 3 })
-	env.RequireNoError(e.AwaitScans(t.Context()))
+	env.WaitForStatus("each mapping is scanned", func(s flush.Status) bool {
+		return len(s.Members) == 1 && len(s.Members[0].Scans) == 3
+	})
+	env.RequireNoError(engine.AwaitScans(t.Context()))
 	env.AssertRows(flushtest.SelectViews, "100;201;300")
 	for _, scan := range env.ReadStatus().Members[0].Scans {
-		assert.False(t, scan.NothingFits)
-		assert.LessOrEqual(t, scan.Ignored, 0)
+		assert.False(t, scan.NothingFits, "a kept key still matches its mapping", scan)
+		assert.Equal(t, scan.Ignored, 0, scan)
 	}
 }
 
-// wantTaken checks how many entries a plan would take.
-func wantTaken(env *flushtest.Env, want int) {
+// assertPlanTakes checks how many entries a plan would take.
+func assertPlanTakes(env *flushtest.Env, want int) {
 	env.T.Helper()
 	plan, err := env.NewEngine(env.Conn, nil).Plan(env.T.Context(), env.Sink, flush.PlanOptions{})
 	env.RequireNoError(err)
+
+	taken := 0
 	for _, table := range plan.Tables {
-		want -= table.Take
+		taken += table.Take
 	}
-	if want != 0 {
-		env.T.Errorf("the plan is off by %d entries: %+v", -want, plan.Tables)
-	}
+	assert.Equal(env.T, taken, want, plan.Tables)
 }
 
 func logStream(group string) flush.Mapping {
@@ -105,10 +117,11 @@ func addLines(env *flushtest.Env, lines ...string) {
 	})
 }
 
-// readAs delivers entries to a consumer group, and returns their IDs.
-func readAs(env *flushtest.Env, group string, count int64) (ids []string) {
+// readAsGroup delivers entries to a consumer group, and returns their IDs.
+func readAsGroup(env *flushtest.Env, group string, count int64) (ids []string) {
 	env.T.Helper()
-	streams, err := env.Redis.XReadGroup(env.T.Context(), &redis.XReadGroupArgs{Group: group, Consumer: "c", Streams: []string{"log", ">"}, Count: count, Block: -1}).Result()
+	args := &redis.XReadGroupArgs{Group: group, Consumer: "c", Streams: []string{"log", ">"}, Count: count, Block: -1}
+	streams, err := env.Redis.XReadGroup(env.T.Context(), args).Result()
 	env.RequireNoError(err)
 	for _, entry := range streams[0].Messages {
 		ids = append(ids, entry.ID)
@@ -116,28 +129,30 @@ func readAs(env *flushtest.Env, group string, count int64) (ids []string) {
 	return ids
 }
 
-// A group has acknowledged what is delivered to it and no longer pending: https://redis.io/docs/latest/commands/xpending/
-func TestStreamAfterItsFormerConsumer(t *testing.T) {
+// An entry is acknowledged if it was delivered and is no longer pending:
+// https://redis.io/docs/latest/commands/xpending/
+func TestStreamSkipsEntriesThatFormerGroupAcknowledged(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		addLines(env, "a", "b", "c", "d", "e", "f")
 		env.Do("XGROUP", "CREATE", "log", "former", 0)
 		env.Do("XGROUP", "CREATE", "log", "audit", 0)
-		ids := readAs(env, "former", 5)
+		ids := readAsGroup(env, "former", 5)
 		env.Do("XACK", "log", "former", ids[0], ids[2])
 		env.Do("XDEL", "log", ids[3])
-		wantTaken(env, 3)
-		s := env.NewSession()
-		for call := range 3 {
-			failAtGuard(env, s, 1+call)
+		assertPlanTakes(env, 3)
+
+		session := env.NewSession()
+		for _, point := range []int{beforeTx(1), afterTx(1), beforeTx(2)} {
+			failPassAt(env, session, point)
 		}
 		env.RunPass()
 		env.AssertRows(flushtest.SelectLines, "b;e;f")
-		wantTaken(env, 0)
+		assertPlanTakes(env, 0)
 		env.AssertReply("5", "XLEN", "log")
 		env.AssertReply("[]", "XPENDING", "log", "former", "-", "+", 10)
 
-		ids = readAs(env, "audit", 3)
+		ids = readAsGroup(env, "audit", 3)
 		env.Do("XACK", "log", "audit", ids[0], ids[2])
 		addLines(env, "g")
 		env.RunPass()
@@ -153,7 +168,7 @@ func TestStreamAfterItsFormerConsumer(t *testing.T) {
 
 func TestStreamParksWhatItCannotWrite(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), logStream("fromer"))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), logStream("fromer")) // a misspelled group
 	env.Do("XADD", "log", "*", "text", `3:a "b"`)
 	env.Do("XGROUP", "CREATE", "log", "former", 0)
 	env.RunPass()
@@ -183,10 +198,12 @@ func TestGroupThatIsCreatedLaterSkipsNothing(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), logStream("former"))
 	addLines(env, "a")
 	env.RunPass()
+
 	addLines(env, "b")
 	env.Do("XGROUP", "CREATE", "log", "former", "$")
 	addLines(env, "c")
 	env.RunPass()
+
 	env.AssertRows(flushtest.SelectLines, "a;b;c")
 	env.AssertReply("0", "XLEN", "log")
 }
@@ -208,7 +225,7 @@ func TestEmptyStreamGetsConsumerGroup(t *testing.T) {
 }
 
 // A long history of the former group is skipped and removed, and a long backlog keeps its order.
-func TestLongStream(t *testing.T) {
+func TestLongStreamDropsHistoryAndKeepsBacklogInOrder(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), logStream("former"))
 	env.Do("EVAL", "for i = 1, 25000 do redis.call('XADD', KEYS[1], '*', 'line', 'old') end return 1", 1, "log")
@@ -218,39 +235,46 @@ func TestLongStream(t *testing.T) {
 		lines[i] = strconv.Itoa(i)
 	}
 	addLines(env, lines...)
+
 	env.RunPass()
+
 	env.AssertRows(flushtest.SelectLines, strings.Join(lines, ";"))
 	env.AssertReply("0", "XLEN", "log")
 }
 
-// Redis does not undo a script that fails. So a missing right must not leave an entry in neither place, or in both.
-func TestStayingKeysWithoutARight(t *testing.T) {
+// Redis doesn't roll back a failed script, so each of its commands is denied in turn.
+func TestMissingPermissionLosesAndDuplicatesNoKeptEntry(t *testing.T) {
 	t.Parallel()
 	mappings := []flush.Mapping{logStream("former"), flushtest.WithKeepKeys(flushtest.ViewCounts())}
 	for _, command := range flush.FurtherCommands(mappings) {
-		env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...).CreatePosts()
-		addLines(env, "a", "b")
-		env.Do("XGROUP", "CREATE", "log", "former", 0)
-		readAs(env, "former", 1)
-		env.Do("HSET", "views", "post_1", 1, "post_2", 2)
-		env.Do("ACL", "SETUSER", "default", "-"+command)
-		_, _ = env.NewSession().Pass(t.Context()) // it may pause a mapping, or fail
-		env.Do("ACL", "SETUSER", "default", "+@all")
-		env.Resume("log")
-		env.Resume("post")
-		env.RunPass()
-		env.AssertRows(flushtest.SelectLines, "a;b")
-		env.AssertRows(flushtest.SelectViews, "101;202;300")
+		t.Run(command, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...).CreatePosts()
+			addLines(env, "a", "b")
+			env.Do("XGROUP", "CREATE", "log", "former", 0)
+			readAsGroup(env, "former", 1)
+			env.Do("HSET", "views", "post_1", 1, "post_2", 2)
+
+			env.Do("ACL", "SETUSER", "default", "-"+command)
+			_, _ = env.NewSession().Pass(t.Context()) // it may pause a mapping, or fail
+			env.Do("ACL", "SETUSER", "default", "+@all")
+			env.Resume("log")
+			env.Resume("post")
+			env.RunPass()
+
+			env.AssertRows(flushtest.SelectLines, "a;b")
+			env.AssertRows(flushtest.SelectViews, "101;202;300")
+		})
 	}
 }
 
-func TestStayingKeysOnCluster(t *testing.T) {
+func TestKeptKeysAreConsumedOnCluster(t *testing.T) {
 	t.Parallel()
 	counters := flushtest.WithKeepKeys(flushtest.ViewKeys())
 	counters.Changed = "viewed"
 	env := flushtest.NewEnv(t, flushtest.StartCluster(t).Client, logStream(""), counters).CreatePosts()
 	env.Config.Interval = 10 * time.Millisecond
 	env.StartWorkerWithShortLockTimeout()
+
 	for turn := 1; turn <= 3; turn++ {
 		addLines(env, strconv.Itoa(turn))
 		for id := 1; id <= 3; id++ {
@@ -259,6 +283,7 @@ func TestStayingKeysOnCluster(t *testing.T) {
 		}
 		env.WaitForRows(flushtest.SelectViews, fmt.Sprintf("%d;%d;%d", 100+turn, 200+turn, 300+turn))
 	}
+
 	env.WaitForRows(flushtest.SelectLines, "1;2;3")
 	env.WaitFor("the set is empty", func() bool { return env.Redis.Exists(t.Context(), "viewed").Val() == 0 })
 }

@@ -9,9 +9,11 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func newOrdersWorld(t *testing.T, m flush.Mapping) *flushtest.Env {
+func newOrdersEnv(t *testing.T, m flush.Mapping) *flushtest.Env {
 	m.Take = true
 	m.Table = "orders"
 	m.Write = flush.Insert
@@ -34,48 +36,72 @@ func TestDiscardedFieldsAreLoggedOnce(t *testing.T) {
 		command []any
 		want    string
 	}{
-		"list":                 {orderQueue(), []any{"RPUSH", "orders", `{"n":1,"total":5}`}, "[total]"},
-		"nested field":         {orderQueue(), []any{"RPUSH", "orders", `{"n":1,"price":{"gross":5}}`}, "[price.gross]"},
-		"stream":               {stream, []any{"XADD", "orders", "*", "n", 1, "total", 5}, "[total]"},
-		"all fields mapped":    {orderQueue(), []any{"RPUSH", "orders", `{"n":1,"price":{"net":5}}`}, ""},
-		"parked entry":         {orderQueue(), []any{"RPUSH", "orders", `{"n":"x","total":5}`}, ""},
-		"field stays in Redis": {hash, []any{"HSET", "order:1", "n", 1, "total", 5}, ""},
+		"list": {
+			mapping: orderQueue(),
+			command: []any{"RPUSH", "orders", `{"n":1,"total":5}`},
+			want:    "[total]",
+		},
+		"nested field": {
+			mapping: orderQueue(),
+			command: []any{"RPUSH", "orders", `{"n":1,"price":{"gross":5}}`},
+			want:    "[price.gross]",
+		},
+		"stream": {
+			mapping: stream,
+			command: []any{"XADD", "orders", "*", "n", 1, "total", 5},
+			want:    "[total]",
+		},
+		"all fields mapped": {
+			mapping: orderQueue(),
+			command: []any{"RPUSH", "orders", `{"n":1,"price":{"net":5}}`},
+		},
+		"parked entry": {
+			mapping: orderQueue(),
+			command: []any{"RPUSH", "orders", `{"n":"x","total":5}`},
+		},
+		"field stays in Redis": {
+			mapping: hash,
+			command: []any{"HSET", "order:1", "n", 1, "total", 5},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := newOrdersWorld(t, tt.mapping)
+			env := newOrdersEnv(t, tt.mapping)
 			var log strings.Builder
 			env.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			s := env.NewSession()
+			session := env.NewSession()
+
 			for range 2 {
 				env.Do(tt.command...)
-				env.RunPassWith(s)
+				env.RunPassWith(session)
 			}
+
 			env.AssertPauses()
 			got := ""
 			for line := range strings.Lines(log.String()) {
 				_, fields, _ := strings.Cut(line, " fields=")
 				got += strings.TrimSpace(fields)
 			}
-			if got != tt.want {
-				t.Errorf("logged fields %q, want %q:\n%s", got, tt.want, &log)
-			}
+			assert.Equal(t, got, tt.want, &log)
 		})
 	}
 }
 
 func TestDiscardedNamesAreBounded(t *testing.T) {
 	t.Parallel()
-	env := newOrdersWorld(t, orderQueue())
+	env := newOrdersEnv(t, orderQueue())
 	var ids strings.Builder
 	for id := range 1000 {
 		fmt.Fprintf(&ids, `,"%d%s":1`, id, strings.Repeat("x", 200))
 	}
 	env.Do("RPUSH", "orders", `{"n":1`+ids.String()+"}", `{"n":2,"total":5}`)
+
 	env.StartWorker("worker", env.Sink, nil)
 	env.WaitForStatus("the newest field is reported", func(s flush.Status) bool {
 		return len(s.Members) > 0 && slices.Contains(s.Members[0].Discarded["orders"], "total")
 	})
-	if names := env.ReadStatus().Members[0].Discarded["orders"]; len(names) != 200 || len(names[0]) != 100 {
-		t.Errorf("got %d names of length %d, want 200 of length 100", len(names), len(names[0]))
-	}
+
+	const maxNames, maxLength = 200, 100
+	names := env.ReadStatus().Members[0].Discarded["orders"]
+	require.Len(t, names, maxNames)
+	assert.Equal(t, len(names[0]), maxLength)
 }

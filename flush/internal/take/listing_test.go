@@ -8,12 +8,11 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// TestManyParkedEntries: Redis and the log get only some of them, and a request for all reaches the others too.
-func TestManyParkedEntries(t *testing.T) {
+// Redis and the log list only some of the parked entries. A summary stands for the rest.
+func TestRetryReachesParkedEntriesBeyondListingLimit(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	testcost.Long(t, "tests with many entries")
@@ -24,29 +23,33 @@ func TestManyParkedEntries(t *testing.T) {
 		env.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		env.Do("EVAL", "for i = 1, ARGV[1] + 3 do redis.call('HSET', 'n', i, 1) end", 0, entries)
 		env.Config.MaxParked = 1
+
 		for range 2 { // the second worker counts the entries in the database
 			env.RunPass()
 			env.AssertDirtyAndParked(0, entries)
 			env.AssertReply(fmt.Sprint(listed+1), "HLEN", env.Keys().Parked)
 		}
-		assert.LessOrEqual(t, strings.Count(log.String(), "\n"), 100)
+		assert.LessOrEqual(t, strings.Count(log.String(), "\n"), 100, "log lines")
+
 		env.Do("EVAL", "for i = -10, -1 do redis.call('HSET', 'n', i, 1) end", 0)
 		env.RunPass()
 		env.AssertDirtyAndParked(0, entries+10)
-		storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_parked WHERE substr(name, 1, 1) = '-'")
+		env.Exec("DELETE FROM lockkeeper_parked WHERE substr(name, 1, 1) = '-'")
 		env.RunPass()
+
+		// Insert every missing row but the last.
 		values := "(4, 0)"
 		for id := 5; id < entries+3; id++ {
 			values += fmt.Sprintf(", (%d, 0)", id)
 		}
-		storetest.Exec(t, env.DB, "INSERT INTO counts (id, n) VALUES "+values)
-		list, count := env.AllParked(), 0
+		env.Exec("INSERT INTO counts (id, n) VALUES " + values)
+		list := env.AllParked()
+		count := 0
 		for _, p := range list {
 			count += max(1, p.Unlisted)
 		}
-		if count != entries {
-			t.Errorf("the list stands for %d entries", count)
-		}
+		assert.Equal(t, count, entries, "the list must account for every entry")
+
 		_, err := env.NewEngine(env.Conn, nil).RetryParked(t.Context(), list...)
 		env.RequireNoError(err)
 		env.RunPass()
@@ -63,13 +66,16 @@ func TestDropOfTheSummaryKeepsTheListedEntries(t *testing.T) {
 	env.CreateCounts()
 	env.Do("EVAL", "for i = 1, 10503 do redis.call('HSET', 'n', i, 1) end", 0)
 	env.Config.MaxParked = 1
-	s, e := env.NewSession(), env.NewEngine(env.Conn, nil)
-	env.RunPassWith(s)
-	summary, err := e.GetParked(t.Context(), "n entry 0")
+	session := env.NewSession()
+	engine := env.NewEngine(env.Conn, nil)
+	env.RunPassWith(session)
+
+	summary, err := engine.GetParked(t.Context(), "n entry 0")
 	env.RequireNoError(err)
-	_, err = e.DropParked(t.Context(), summary...)
+	_, err = engine.DropParked(t.Context(), summary...)
 	env.RequireNoError(err)
-	env.RunPassWith(s)
+	env.RunPassWith(session)
+
 	env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "10000")
 }
 
@@ -78,8 +84,10 @@ func TestLostParkedEntriesAreReported(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	env.Do("HSET", "views", "post_77", 9)
 	env.RunPass()
-	storetest.Exec(t, env.DB, "DROP TABLE lockkeeper_parked")
+
+	env.Exec("DROP TABLE lockkeeper_parked")
 	env.RequireNoError(env.Sink.Migrate(t.Context()))
 	env.RunPass()
+
 	env.AssertLosses("parked")
 }

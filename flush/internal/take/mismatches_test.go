@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-func TestTakeHoldsAfterARestore(t *testing.T) {
+func TestTakeHaltsAfterRestore(t *testing.T) {
 	t.Parallel()
 	for name, backUp := range map[string]func(env *flushtest.Env) (restore func()){
 		"Redis": func(env *flushtest.Env) func() {
@@ -28,40 +28,49 @@ func TestTakeHoldsAfterARestore(t *testing.T) {
 				env.Do("RPUSH", "log", "a")
 				env.RunPass()
 				env.Do("RPUSH", "log", "b")
-				failAtGuard(env, env.NewSession(), 1)
+				failPassAt(env, env.NewSession(), beforeTx(1))
 				restore := backUp(env)
 				env.Do("RPUSH", "log", "c")
 				env.RunPass()
+
 				restore()
 				env.Do("RPUSH", "log", "d")
 				env.SetMarked("player:1", "points", fmt.Sprint(round))
-				s := env.NewSession()
-				_, err := s.Pass(t.Context())
+				session := env.NewSession()
+				_, err := session.Pass(t.Context())
 				require.ErrorIs(t, err, flush.ErrRestored)
-				require.False(t, env.ReadStatus().Restored.IsZero())
+				require.False(t, env.ReadStatus().Restored.IsZero(), "the status must report the restore")
 				env.AssertReply("[d]", "LRANGE", "log", 0, -1)
 				env.AssertRows("SELECT score FROM player", fmt.Sprint(round))
+
 				env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(t.Context()))
-				env.RunPassWith(s)
+				env.RunPassWith(session)
 			}
+
 			env.AssertRows(flushtest.SelectLines, "a;b;c;d;a;b;c;d")
-			env.AssertDirtyAndParked(0, map[string]int{"Redis": 2}[name]) // b was on its way in the backup
+			wantParked := 0
+			if name == "Redis" {
+				wantParked = 2 // each backup has b in flight
+			}
+			env.AssertDirtyAndParked(0, wantParked)
 		})
 	}
 }
 
-func TestTakeGoesOnAfterAnAcceptedLoss(t *testing.T) {
+func TestTakeContinuesAfterAcceptedLoss(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	env.Do("RPUSH", "log", "a")
 	env.RunPass()
+
 	env.Do("FLUSHALL")
 	env.Do("CONFIG", "RESETSTAT") // so it could be a restart
 	env.Do("RPUSH", "log", "b")
-	s := env.NewSession()
-	_, err := s.Pass(t.Context())
+	session := env.NewSession()
+	_, err := session.Pass(t.Context())
 	require.ErrorIs(t, err, flush.ErrEmptied)
+
 	env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptEmpty(t.Context()))
-	env.RunPassWith(s)
+	env.RunPassWith(session)
 	env.AssertRows(flushtest.SelectLines, "a;b")
 }

@@ -24,5 +24,6 @@ func TestGroupBySlotHashesEachKeyOnce(t *testing.T) {
 	task.groupBySlot(slotOf)
 
 	assert.Equal(t, hashes, keys)
-	assert.True(t, slices.IsSortedFunc(task.unread.Keys, func(a, b string) int { return compareInterleaved(slotOf(a), slotOf(b)) }))
+	bySlot := func(a, b string) int { return compareInterleaved(slotOf(a), slotOf(b)) }
+	assert.True(t, slices.IsSortedFunc(task.unread.Keys, bySlot), "the keys must be sorted by slot")
 }

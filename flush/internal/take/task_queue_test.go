@@ -9,13 +9,15 @@ import (
 
 func TestAwaitedTaskGetsOnlyTheTurnsOfItsMapping(t *testing.T) {
 	queue, counters := &route.Route{}, &route.Route{}
-	marked, other, awaited := &Task{Route: queue}, &Task{Route: counters}, &Task{Route: queue, IsAwaited: true}
+	marked := &Task{Route: queue}
+	other := &Task{Route: counters}
+	awaited := &Task{Route: queue, IsAwaited: true}
 	c := &Consumer{tasks: []*Task{marked, other, awaited}}
+
 	for turn, want := range []*Task{awaited, other, awaited} {
-		if c.nextTask() != want {
-			t.Errorf("another task has got the turn %d", turn)
-		}
+		assert.Equal(t, c.nextTask(), want, "turn", turn)
 	}
+
 	awaited.isInBatch = true
-	assert.Equal(t, c.nextTask(), marked, "a task that is done has kept the turns")
+	assert.Equal(t, c.nextTask(), marked, "a finished task must give up its turns")
 }
