@@ -12,13 +12,18 @@ import (
 
 func TestEditDoesNotEraseAColumn(t *testing.T) {
 	t.Parallel()
-	const all = "SELECT name, points FROM player ORDER BY id"
+	const selectAll = "SELECT name, points FROM player ORDER BY id"
 	for _, source := range []flush.Source{flush.Hashes, flush.Documents} {
 		playersWith := func(columns ...string) flush.Mapping {
-			return flush.Mapping{Keys: "player:{id}", Source: source, Follow: true, Table: "player", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns(columns...)}
+			return flush.Mapping{
+				Keys: "player:{id}", Source: source, Follow: true, Table: "player",
+				Key:     flushtest.Columns("id int64"),
+				Columns: flushtest.Columns(columns...),
+			}
 		}
 		flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-			env.Exec("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, level bigint DEFAULT 1, note text)")
+			env.Exec("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, " +
+				"level bigint DEFAULT 1, note text)")
 			for id := range 3 {
 				if key := fmt.Sprint("player:", id); source == flush.Hashes {
 					env.Do("HSET", key, "name", "p", "score", id)
@@ -27,8 +32,9 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 				}
 			}
 			env.RunPass()
+
 			env.EditMappings(playersWith("points int64"))
-			env.RunPass() // the file comes before the migration
+			env.RunPass() // the config file changes before the migration
 			env.Exec("ALTER TABLE player RENAME COLUMN score TO points")
 			for _, m := range []flush.Mapping{playersWith("points int64"), playersWith("name text", "points int64")} {
 				env.EditMappings(m)
@@ -39,19 +45,19 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 				env.RunPass()
 				env.RunPass()
 				env.AssertPauses("player*")
-				env.AssertRows(all, "p 0;p 1;p 2")
+				env.AssertRows(selectAll, "p 0;p 1;p 2")
 			}
 
 			env.EditMappings(playersWith("name text", "points int64 score", "level int64", "note text"))
 			env.PassUntilIdle(env.NewSession())
 			env.AssertPauses()
-			env.AssertRows(all, "p 0;p 1;p 2")
+			env.AssertRows(selectAll, "p 0;p 1;p 2")
 
 			env.EditMappings(playersWith("name text", "points int64"))
 			env.RunPass()
 			env.Resume("player")
 			env.PassUntilFlushed(env.NewSession())
-			env.AssertRows(all, "p -;p -;p -")
+			env.AssertRows(selectAll, "p -;p -;p -")
 		}, playersWith("name text", "score int64"))
 	}
 }
@@ -59,7 +65,11 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 	t.Parallel()
 	playersWith := func(c flush.Column) flush.Mapping {
-		return flush.Mapping{Keys: "player:{id}", Table: "player", Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "name", Type: flush.Text}, c}}
+		return flush.Mapping{
+			Keys: "player:{id}", Table: "player",
+			Key:     flushtest.Columns("id int64"),
+			Columns: []flush.Column{{Name: "name", Type: flush.Text}, c},
+		}
 	}
 	points := flush.Column{Name: "points", Type: flush.Int64}
 	for name, prepare := range map[string]func(env *flushtest.Env){
@@ -75,12 +85,15 @@ func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := flushtest.NewEnv(t, flushtest.StartRedis(t), playersWith(flush.Column{Name: "score", Type: flush.Int64}))
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), playersWith(flush.Column{
+				Name: "score", Type: flush.Int64,
+			}))
 			env.Exec("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint)")
 			for _, key := range []string{"player:1", "player:2", "player:3"} {
 				env.SetMarked(key, "name", "p", "score", "7")
 			}
 			env.RunPass()
+
 			env.Exec("ALTER TABLE player RENAME COLUMN score TO points")
 			prepare(env)
 			env.EditMappings(playersWith(points))
@@ -100,7 +113,12 @@ func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 
 func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 	t.Parallel()
-	for remedy, want := range map[string]string{"resume": "a", "load": "a;b;c", "edit": "a;b;c", "resume without the key": ""} {
+	for remedy, want := range map[string]string{
+		"resume":                 "a",
+		"load":                   "a;b;c",
+		"edit":                   "a;b;c",
+		"resume without the key": "",
+	} {
 		t.Run(remedy, func(t *testing.T) {
 			t.Parallel()
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.BannedSet())
@@ -108,14 +126,17 @@ func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 			if want != "" {
 				env.Do("SADD", "banned", "a")
 			}
+
 			observer, err := flush.New(env.Conn, struct{ flush.Sink }{}, env.Config)
 			env.RequireNoError(err)
 			plan, err := observer.Plan(t.Context(), env.Sink, flush.PlanOptions{})
 			env.RequireNoError(err)
 			env.AssertContains(plan.WouldPause, "of the 3 rows of the table banned")
+
 			env.RunPass()
 			env.AssertPauses("banned*")
 			env.AssertRows(flushtest.SelectBanned, "a;b;c")
+
 			switch remedy {
 			case "load":
 				env.Load(flush.LoadOptions{})
@@ -126,9 +147,10 @@ func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 			default:
 				env.Resume("banned")
 			}
-			s := env.NewSession()
-			env.RunPassWith(s)
-			env.PassUntilIdle(s)
+			session := env.NewSession()
+			env.RunPassWith(session)
+			env.PassUntilIdle(session)
+
 			env.AssertPauses()
 			env.AssertRows(flushtest.SelectBanned, want)
 		})
@@ -144,8 +166,10 @@ func TestDeletesAreAddedToRunningMapping(t *testing.T) {
 	env.RunPass()
 	env.Do("HDEL", "cart:1", "hat")
 	env.RunPass()
+
 	env.EditMappings(flushtest.Carts())
 	env.RunPass()
+
 	env.AssertPauses()
 	env.AssertRows(flushtest.SelectCarts, "1 cap 2")
 }
@@ -164,6 +188,7 @@ func TestFirstPassCountsKeysThatDoNotExist(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 			env.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'a', 1), (2, 'a', 1)")
 			announce(env)
+
 			for range 2 { // the first pass puts the marks aside
 				_, _ = env.NewSession().Pass(t.Context()) // it reports that the members stay in their set
 				env.AssertPauses("cart*")
@@ -175,11 +200,14 @@ func TestFirstPassCountsKeysThatDoNotExist(t *testing.T) {
 
 func TestFirstPassCountsOnlyRowsOfItsConstants(t *testing.T) {
 	t.Parallel()
-	m, list := flushtest.BannedSet(), "ips"
+	m := flushtest.BannedSet()
+	list := "ips"
 	m.Key = []flush.Column{{Name: "list", Type: flush.Text, Constant: &list}}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	env.Exec("INSERT INTO banned (list, member) VALUES ('ips', 'a'), ('users', 'b'), ('users', 'c')")
+
 	env.RunPass()
+
 	env.AssertPauses("banned*")
 	env.AssertRows(flushtest.SelectBanned, "a;b;c")
 }
@@ -189,12 +217,14 @@ func TestMappingThatReturnsHasFirstPassAgain(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.BannedSet())
 	env.Do("SADD", "banned", "a", "b")
 	env.RunPass()
+
 	env.Do("RENAME", "banned", "banned:v2")
 	renamed := flushtest.BannedSet()
 	renamed.Keys = "banned:v2"
 	env.EditMappings(renamed)
 	env.RunPass()
 	env.AssertPauses()
+
 	env.EditMappings(flushtest.BannedSet())
 	for range 2 {
 		env.RunPass()
@@ -210,7 +240,9 @@ func TestPauseBeforeAFirstPassBlamesNoOtherJob(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	env.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'a', 1), (2, 'a', 1)")
 	env.Do("SADD", "dirty", 1, 2)
+
 	_, err := env.NewSession().Pass(t.Context())
+
 	require.Error(t, err)
 	assert.NotContains(t, err.Error(), "another job")
 	assert.Contains(t, err.Error(), "are paused: missing: delete would delete 2 of the 2 rows")

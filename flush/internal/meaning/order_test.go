@@ -12,7 +12,7 @@ import (
 func TestWhichParkedEntriesMayOverwrite(t *testing.T) {
 	t.Parallel()
 	kinds := orderKinds()
-	counter := kinds["keyed list"].with()
+	counter := kinds["keyed list"].withColumns()
 	counter.Columns[0].Merge = flush.Add
 	statement := flush.Mapping{
 		Name: "orders", Keys: "orders", Source: flush.Lists, Each: counter.Each, Take: true,
@@ -22,27 +22,31 @@ func TestWhichParkedEntriesMayOverwrite(t *testing.T) {
 		mapping flush.Mapping
 		want    bool
 	}{
-		"upsert":      {kinds["keyed list"].with(), true},
-		"key pattern": {kinds["hash"].with(), true},
-		"custom SQL":  {statement, true},
-		"insert":      {kinds["list"].with(), false},
-		"counter":     {counter, false},
-		"mirror":      {kinds["kept hash"].with(), false},
+		"upsert":      {mapping: kinds["keyed list"].withColumns(), want: true},
+		"key pattern": {mapping: kinds["hash"].withColumns(), want: true},
+		"custom SQL":  {mapping: statement, want: true},
+		"insert":      {mapping: kinds["list"].withColumns(), want: false},
+		"counter":     {mapping: counter, want: false},
+		"mirror":      {mapping: kinds["kept hash"].withColumns(), want: false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
 			env.Exec(createOrders)
 			env.Do("RPUSH", "orders", `{"n":"x"}`)
 			env.Do("HSET", "order:1", "n", "x")
+
 			env.RunPass()
+
 			parked := env.AllParked()
 			require.Len(t, parked, 1)
 			require.Equal(t, parked[0].MayOverwrite, tt.want)
+
 			observer, err := flush.NewObserver(env.Conn, "", flushtest.JobName)
 			env.RequireNoError(err)
 			observed, err := observer.GetParked(t.Context(), parked[0].Name())
 			env.RequireNoError(err)
-			assert.Equal(t, observed[0].MayOverwrite, tt.want, observed)
+			require.Len(t, observed, 1)
+			assert.Equal(t, observed[0].MayOverwrite, tt.want, "as seen by an observer")
 		})
 	}
 }

@@ -9,6 +9,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
+// viewIncrements consumes counters and adds them to post.views.
+func viewIncrements(keys string) flush.Mapping {
+	const takes, adds = true, true
+	return flushtest.ViewTotals(keys, takes, adds)
+}
+
+// latestViews consumes values and overwrites post.views.
+func latestViews(keys string) flush.Mapping {
+	const takes, adds = true, false
+	return flushtest.ViewTotals(keys, takes, adds)
+}
+
+// mirroredViews copies totals to post.views.
+func mirroredViews(keys string) flush.Mapping {
+	const takes, adds = false, false
+	return flushtest.ViewTotals(keys, takes, adds)
+}
+
 // viewsBySQL takes a string for each row, and sets the column views to an expression of it.
 func viewsBySQL(expression string) flush.Mapping {
 	return flush.Mapping{
@@ -20,56 +38,63 @@ func viewsBySQL(expression string) flush.Mapping {
 
 func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 	t.Parallel()
-	totals, increments, lastValues := flushtest.ViewTotals("views:{id}", false, false), flushtest.ViewTotals("views:{id}", true, true), flushtest.ViewTotals("views:{id}", true, false)
-	wider := flushtest.ViewTotals("views:{id*}", false, false)
-	for name, c := range map[string]struct {
+	totals := mirroredViews("views:{id}")
+	increments := viewIncrements("views:{id}")
+	lastValues := latestViews("views:{id}")
+	wider := mirroredViews("views:{id*}")
+	for name, tt := range map[string]struct {
 		before, after flush.Mapping
-		words         string
-		accepted      string // the views of the first post afterwards
+		reason        string
+		views         string // of the first post, once the edit is accepted
 	}{
-		"take is added":       {totals, increments, "twice", "10"},
-		"take is removed":     {increments, totals, "replace the totals", "5"},
-		"merge is removed":    {increments, lastValues, "merge: add back", "5"},
-		"merge is added":      {lastValues, increments, "would add", "10"},
-		"the pattern differs": {increments, wider, "replace the totals", "5"},
-		"sql replaces merge":  {increments, viewsBySQL(":n"), "does not seem to add", "5"},
-		"sql is removed":      {viewsBySQL("views + :n"), lastValues, "set merge: add", "5"},
+		"take is added":       {before: totals, after: increments, reason: "twice", views: "10"},
+		"take is removed":     {before: increments, after: totals, reason: "replace the totals", views: "5"},
+		"merge is removed":    {before: increments, after: lastValues, reason: "merge: add back", views: "5"},
+		"merge is added":      {before: lastValues, after: increments, reason: "would add", views: "10"},
+		"the pattern differs": {before: increments, after: wider, reason: "replace the totals", views: "5"},
+		"sql replaces merge":  {before: increments, after: viewsBySQL(":n"), reason: "does not seem to add", views: "5"},
+		"sql is removed": {
+			before: viewsBySQL("views + :n"), after: lastValues, reason: "set merge: add", views: "5",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before).CreatePosts()
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.before).CreatePosts()
 			env.Do("SET", "views:1", 5)
 			env.RunPass()
 			before := flushtest.QueryText(t, env.DB, flushtest.SelectViews)
 			env.Do("SET", "views:1", 5)
 
-			env.EditMappings(c.after)
+			env.EditMappings(tt.after)
 			announced, err := env.NewEngine(env.Conn, nil).PreviewPauses(t.Context())
 			require.NoError(t, err)
 			require.Len(t, announced, 1)
-			assert.Contains(t, announced[0].Reason, c.words)
+			assert.Contains(t, announced[0].Reason, tt.reason)
 			env.AssertPauses()
-			for _, mappings := range [][]flush.Mapping{{c.after}, {flushtest.Players()}, {flushtest.Players(), c.after}} { // later edits
+
+			laterEdits := [][]flush.Mapping{{tt.after}, {flushtest.Players()}, {flushtest.Players(), tt.after}}
+			for _, mappings := range laterEdits {
 				env.EditMappings(mappings...)
 				env.RunPass()
 				env.AssertRows(flushtest.SelectViews, before)
 			}
 			env.AssertPauses("post*")
 
-			s := env.NewSession()
+			session := env.NewSession()
 			env.Resume("post")
-			env.RequireNoError(func() error { _, err := env.NewEngine(env.Conn, nil).Resync(t.Context(), "post", nil); return err }())
-			env.RunPassWith(s)
+			_, err = env.NewEngine(env.Conn, nil).Resync(t.Context(), "post", nil)
+			require.NoError(t, err)
+			env.RunPassWith(session)
 			env.RunPass()
 			env.AssertPauses()
-			env.AssertRows(flushtest.SelectViews, c.accepted+";200;300")
+			env.AssertRows(flushtest.SelectViews, tt.views+";200;300")
 
-			if c.before.SQL != nil || c.after.SQL != nil { // a statement that begins to add is no sign of harm
+			if tt.before.SQL != nil || tt.after.SQL != nil { // a statement that begins to add is no sign of harm
 				return
 			}
-			env.EditMappings(c.before) // a worker with the old file is left
+			env.EditMappings(tt.before) // a worker still has the old config file
 			env.RunPass()
 			env.AssertPauses("post*")
-			env.EditMappings(c.after)
+			env.EditMappings(tt.after)
 			env.RunPass()
 			env.AssertPauses()
 		})
@@ -78,16 +103,29 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 
 func TestHarmlessEditsPauseNothing(t *testing.T) {
 	t.Parallel()
-	counter := flushtest.ViewTotals("views:{id}", true, true)
+	counter := viewIncrements("views:{id}")
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), counter, flushtest.Players()).CreatePosts()
 	env.RunPass()
-	renamed, wider, scanned := counter, counter, flushtest.Players()
-	renamed.Keys, renamed.Name, renamed.Key = "views:{n}", "counter", []flush.Column{{Name: "id", Field: "n", Type: flush.Int64}}
+
+	renamed := counter
+	renamed.Name = "counter"
+	renamed.Keys = "views:{n}"
+	renamed.Key = []flush.Column{{Name: "id", Field: "n", Type: flush.Int64}}
+	wider := counter
 	wider.Keys = "views:{id*}"
-	scanned.Follow, scanned.Columns = true, scanned.Columns[:1]
+	scanned := flushtest.Players()
+	scanned.Follow = true
+	scanned.Columns = scanned.Columns[:1]
 	updater := flushtest.Players()
-	updater.Keys, updater.Write, updater.Create = "rank:{id}", flush.Update, false
-	for _, mappings := range [][]flush.Mapping{{scanned, renamed}, {wider}, {flushtest.Players(), updater, counter, flushtest.LogQueue()}, {counter, flushtest.Players()}} {
+	updater.Keys = "rank:{id}"
+	updater.Write, updater.Create = flush.Update, false
+
+	for _, mappings := range [][]flush.Mapping{
+		{scanned, renamed},
+		{wider},
+		{flushtest.Players(), updater, counter, flushtest.LogQueue()},
+		{counter, flushtest.Players()},
+	} {
 		env.EditMappings(mappings...)
 		env.RunPass()
 		env.AssertPauses()
@@ -96,18 +134,19 @@ func TestHarmlessEditsPauseNothing(t *testing.T) {
 
 func TestAcceptanceIsForOneChange(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), viewIncrements("views:{id}")).CreatePosts()
 	env.RunPass()
-	env.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
-	s := env.NewSession()
+
+	env.EditMappings(latestViews("views:{id}"))
+	session := env.NewSession()
 	env.Do("SET", "views:1", 5)
 	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
 	env.Resume("post") // ends the operator's pause
-	env.RunPassWith(s)
+	env.RunPassWith(session)
 	env.AssertPauses("post*")
 
 	env.Resume("post")
-	env.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
+	env.EditMappings(mirroredViews("views:{id}"))
 	env.RunPass()
 	env.AssertPauses("post*")
 	env.AssertRows(flushtest.SelectViews, "100;200;300")
@@ -116,16 +155,18 @@ func TestAcceptanceIsForOneChange(t *testing.T) {
 func playCounter() flush.Mapping {
 	return flush.Mapping{
 		Keys: "plays:{id}", Source: flush.Strings, Take: true, Table: "player",
-		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Add}},
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Add}},
 	}
 }
 
-func TestSecondMappingEndsNoDeletes(t *testing.T) {
+func TestSecondMappingThatWouldStopDeletesIsPaused(t *testing.T) {
 	t.Parallel()
 	mirror := flushtest.Players()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
 	env.SetMarked("player:1", "name", "Ann")
 	env.RunPass()
+
 	mirror.Columns = mirror.Columns[:1]
 	env.EditMappings(mirror, playCounter())
 	env.DeleteMarked("player:1")
@@ -146,8 +187,11 @@ func TestOperatorsPauseOutlastsEdits(t *testing.T) {
 	counter.Write = flush.Update
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
 	env.RunPass()
-	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{
+		Table: "player", Reason: "a migration",
+	}))
 	env.SetMarked("player:1", "name", "Ann")
+
 	mirror.Columns = mirror.Columns[:1]
 	env.EditMappings(mirror, counter)
 	env.RunPass()
@@ -157,10 +201,12 @@ func TestOperatorsPauseOutlastsEdits(t *testing.T) {
 	env.EditMappings(counter, mirror)
 	env.RunPass()
 	env.AssertPauses("player:2")
+
 	env.EditMappings(mirror)
 	env.RunPass()
 	env.AssertPauses("player")
 	env.AssertRows(flushtest.SelectPlayers, "")
+
 	env.Resume("player")
 	env.RunPass() // brings the marks back
 	env.RunPass()
@@ -175,7 +221,9 @@ func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
 	env.EditMappings(updates)
 	env.RunPass()
+
 	env.EditMappings(flushtest.Players())
 	env.RunPass()
+
 	env.AssertPauses("player*")
 }
