@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestChangesListedInASet(t *testing.T) {
+func TestKeysInChangedSetAreFlushed(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
 	for id := 1; id <= 4; id++ {
@@ -21,14 +21,16 @@ func TestChangesListedInASet(t *testing.T) {
 	env.Do("SET", "user:1:bio", "b1")
 	env.Do("SET", "user:2:bio", "b2")
 	env.Do("SADD", "user:dirty", "1", "user:2", `"3"`, "order:7")
+
 	plan, err := env.NewEngine(env.Conn, nil).Plan(t.Context(), env.Sink, flush.PlanOptions{})
 	env.RequireNoError(err)
-	if users, bios := plan.Tables[0], plan.Tables[1]; users.Insert != 3 || bios.Insert != 1 {
-		t.Errorf("%+v", plan.Tables)
-	}
+	assert.Equal(t, plan.Tables[0].Insert, 3, "users")
+	assert.Equal(t, plan.Tables[1].Insert, 1, "bios")
+
 	v := env.Verify(flush.VerifyOptions{})["users"]
 	assert.Equal(t, v.Pending, 3)
 	assert.Equal(t, v.Differ, 1)
+
 	env.RunPass()
 	env.AssertRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
 	env.AssertRows("SELECT id, bio FROM bios", "1 b1")
@@ -41,10 +43,11 @@ func TestChangesListedInASet(t *testing.T) {
 	env.AssertRows(flushtest.SelectUsers, "2 n2;3 n3")
 }
 
-func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
+func TestChangedSetMembersMayOmitClientPrefix(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ListedUsers()[0]
 	m.Keys = "app:user:{id*}"
+
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	env.Do("HSET", "app:user:a", "name", "Ann")
 	env.Do("HSET", "app:user:user:b", "name", "Bob")
@@ -52,11 +55,12 @@ func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
 	v := env.Verify(flush.VerifyOptions{})["users"]
 	assert.Equal(t, v.Pending, 2)
 	assert.Equal(t, v.Differ, 0)
+
 	env.RunPass()
 	env.AssertRows(flushtest.SelectUsers, "a Ann;user:b Bob")
 }
 
-// The application changes a key and lists it before any request of a pass, and the next request fails or not.
+// The application changes and lists a key before each request of a pass in turn. The following requests may fail.
 func TestNoListedChangeIsLost(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
@@ -66,8 +70,9 @@ func TestNoListedChangeIsLost(t *testing.T) {
 	}
 	for request, isReached := 1, true; isReached; request++ {
 		for _, fails := range []bool{false, true} {
-			tap, want := flushtest.NewHookConn(env), fmt.Sprint(request, fails)
-			s := env.Begin(env.NewEngine(tap, nil))
+			tap := flushtest.NewHookConn(env)
+			want := fmt.Sprint(request, fails)
+			session := env.Begin(env.NewEngine(tap, nil))
 			change("old")
 			var sent atomic.Int64
 			tap.Before = func(flushtest.Step, []string) error {
@@ -80,7 +85,9 @@ func TestNoListedChangeIsLost(t *testing.T) {
 				}
 				return nil
 			}
-			_, _ = s.Pass(t.Context()) // it may fail
+
+			_, _ = session.Pass(t.Context()) // it may fail
+
 			isReached = sent.Load() >= int64(request)
 			if isReached {
 				env.RunPass()
@@ -94,28 +101,31 @@ func TestNoListedChangeIsLost(t *testing.T) {
 func TestWrongSetOfChangesIsReported(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
-	e := env.NewEngine(env.Conn, nil)
+	engine := env.NewEngine(env.Conn, nil)
+
 	env.Do("RPUSH", "user:dirty", "1")
-	_, err := e.Scan(t.Context(), "users")
+	_, err := engine.Scan(t.Context(), "users")
 	assert.ErrorContains(t, err, "is a list, and changed needs a set")
+
 	env.Do("DEL", "user:dirty")
 	env.Do("SADD", "user:dirty", "users:1")
-	result, err := e.Scan(t.Context(), "users")
+	result, err := engine.Scan(t.Context(), "users")
 	assert.NoError(t, err)
-	assert.True(t, result.NothingFits)
+	assert.True(t, result.NothingFits, result)
 	assert.Contains(t, result.WhyIgnored, "users:1")
 
 	env.Do("DEL", "user:dirty")
 	env.Do("HSET", "app:user:1", "name", "Ann")
 	env.Do("SADD", "user:dirty", "1")
-	result, err = e.Scan(t.Context(), "users")
+	result, err = engine.Scan(t.Context(), "users")
 	assert.NoError(t, err)
-	assert.True(t, result.NothingFits)
+	assert.True(t, result.NothingFits, result)
 	assert.Contains(t, result.WhyIgnored, "no Redis key matches")
 	env.AssertReply("[1]", "SMEMBERS", "user:dirty")
+
 	env.Do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
-	result, err = e.Scan(t.Context(), "users")
+	result, err = engine.Scan(t.Context(), "users")
 	assert.NoError(t, err)
-	assert.False(t, result.NothingFits)
+	assert.False(t, result.NothingFits, result)
 	assert.Equal(t, result.Changed, 1)
 }

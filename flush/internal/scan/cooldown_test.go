@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestCooldownFollowsTheUsualCostOfAScan(t *testing.T) {
@@ -16,26 +17,43 @@ func TestCooldownFollowsTheUsualCostOfAScan(t *testing.T) {
 	incomplete := mappingScan{result: large.result, incomplete: true}
 	polled := &route.Route{IsPolled: true}
 	hourly := &route.Route{Scan: time.Hour}
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		mapping *route.Route
 		scans   []mappingScan
 		want    time.Duration
 	}{
-		"a stall":                        {polled, []mappingScan{fast, stalled}, interval},
-		"a stall with follow":            {&route.Route{Follow: true}, []mappingScan{fast, stalled}, interval},
-		"a stall in the first scan":      {polled, []mappingScan{stalled}, 27 * time.Second},
-		"a large keyspace":               {polled, []mappingScan{fast, large, large}, 3 * time.Minute},
-		"a large keyspace and a stall":   {polled, []mappingScan{large, stalled}, 3 * time.Minute},
-		"a large keyspace and a failure": {polled, []mappingScan{large, failed, large}, 3 * time.Minute},
-		"a period":                       {hourly, []mappingScan{incomplete, large}, time.Hour},
-		"a period and moving slots":      {hourly, []mappingScan{large, incomplete}, 3 * time.Minute},
+		"a stall": {
+			mapping: polled, scans: []mappingScan{fast, stalled}, want: interval,
+		},
+		"a stall with follow": {
+			mapping: &route.Route{Follow: true}, scans: []mappingScan{fast, stalled}, want: interval,
+		},
+		"a stall in the first scan": {
+			mapping: polled, scans: []mappingScan{stalled}, want: 27 * time.Second,
+		},
+		"a large keyspace": {
+			mapping: polled, scans: []mappingScan{fast, large, large}, want: 3 * time.Minute,
+		},
+		"a large keyspace and a stall": {
+			mapping: polled, scans: []mappingScan{large, stalled}, want: 3 * time.Minute,
+		},
+		"a large keyspace and a failure": {
+			mapping: polled, scans: []mappingScan{large, failed, large}, want: 3 * time.Minute,
+		},
+		"a period": {
+			mapping: hourly, scans: []mappingScan{incomplete, large}, want: time.Hour,
+		},
+		"a period and moving slots": {
+			mapping: hourly, scans: []mappingScan{large, incomplete}, want: 3 * time.Minute,
+		},
 	} {
-		var r cooldown
-		for i := range c.scans {
-			r = r.after(&c.scans[i], time.Time{})
-		}
-		if got := r.length(c.mapping, interval, 0); got != c.want {
-			t.Errorf("%s: the worker sleeps for %s, want %s", name, got, c.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			var state cooldown
+			for i := range tt.scans {
+				state = state.after(&tt.scans[i], time.Time{})
+			}
+
+			assert.Equal(t, state.length(tt.mapping, interval, 0), tt.want)
+		})
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// TestRunScans: the active process scans by itself, and reports the result.
-func TestRunScans(t *testing.T) {
+// The active worker also reports the result in its status.
+func TestWorkerScansPeriodically(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Scan, m.ScanDeletes = time.Second, 0.5
@@ -25,12 +25,14 @@ func TestRunScans(t *testing.T) {
 	for i := range 4 {
 		env.Do("HSET", fmt.Sprintf("player:%d", i), "points", "1")
 	}
+
 	env.StartWorker("a", env.Sink, nil)
 	env.WaitForRows(flushtest.SelectScoreSum, "4 4")
+
 	env.Do("HSET", "player:0", "points", "2")
 	env.Do("DEL", "player:1")
 	env.WaitForRows(flushtest.SelectScoreSum, "3 4")
-	env.WaitForStatus("the member says so", func(st flush.Status) bool {
+	env.WaitForStatus("the worker reports the scan", func(st flush.Status) bool {
 		return len(st.Members) == 1 && len(st.Members[0].Scans) == 1 && st.Members[0].Scans[0].Keys == 3
 	})
 }
@@ -82,6 +84,7 @@ func TestOnlyDrainsAndDeletesWaitForAResharding(t *testing.T) {
 			env.WaitForRows(flushtest.SelectScoreSum, fmt.Sprint(1+rounds, 1+rounds))
 		}
 	}
+
 	conn.isMoving.Store(true)
 	writeTwice()
 	env.Do("DEL", "player:1")
@@ -92,7 +95,7 @@ func TestOnlyDrainsAndDeletesWaitForAResharding(t *testing.T) {
 	drain.Go(func() { drained <- operator.AwaitScans(t.Context()) })
 	writeTwice()
 	writeTwice()
-	assert.LessOrEqual(t, len(drained), 0, "an incomplete scan has answered the drain")
+	assert.Equal(t, len(drained), 0, "an incomplete scan must not finish the drain")
 
 	conn.isMoving.Store(false)
 	env.WaitForRows(flushtest.SelectScoreSum, fmt.Sprint(rounds, rounds))

@@ -17,14 +17,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// walkCounts say what walks have cost.
+// walkCounts measures the cost of keyspace walks.
 type walkCounts struct {
 	walks, steps int
 	keys         int // that Redis has sent
-	mostBytes    int // of the keys of one step
+	maxBytes     int // of the keys of one step
 }
 
 // A walkCounter is a Conn that counts walks. On a cluster it does not see their steps.
@@ -36,13 +37,13 @@ type walkCounter struct {
 
 func (c *walkCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	reply, err := c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
-	c.note(keys, args, reply)
+	c.record(keys, args, reply)
 	return reply, err
 }
 
 func (c *walkCounter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
 	reply, err := c.NoDeadlineConn.Eval(ctx, src, keys, args)
-	c.note(keys, args, reply)
+	c.record(keys, args, reply)
 	return reply, err
 }
 
@@ -53,7 +54,7 @@ func (c *walkCounter) Scan(ctx context.Context, match string) iter.Seq2[string, 
 	return c.NoDeadlineConn.Scan(ctx, match)
 }
 
-func (c *walkCounter) note(keys, args []string, reply any) {
+func (c *walkCounter) record(keys, args []string, reply any) {
 	page, _ := reply.([]any)
 	if len(keys) > 0 || len(args) < 2 || !strings.HasSuffix(args[1], "*") || page == nil {
 		return
@@ -65,10 +66,10 @@ func (c *walkCounter) note(keys, args []string, reply any) {
 	}
 	c.counts.steps++
 	c.counts.keys += len(page[2].([]any))
-	c.counts.mostBytes = max(c.counts.mostBytes, flushtest.ReplySize(page[2]))
+	c.counts.maxBytes = max(c.counts.maxBytes, flushtest.ReplySize(page[2]))
 }
 
-// reset returns the counts, and starts them again.
+// reset returns the counts, and zeroes them.
 func (c *walkCounter) reset() walkCounts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +91,7 @@ func counterMappings(n int) (mappings []flush.Mapping) {
 	return mappings
 }
 
-// runCountedWorker starts a worker, and waits for its first scans. With the interval of an hour, it scans only on request.
+// runCountedWorker starts a worker, and waits for its first scans. With a long interval, it then scans only on request.
 func runCountedWorker(env *flushtest.Env, interval time.Duration) *walkCounter {
 	env.T.Helper()
 	counter := &walkCounter{NoDeadlineConn: env.Conn}
@@ -131,18 +132,17 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 		mappings[4].Changed = "changes"
 		env := flushtest.NewEnv(t, rdb, append(mappings, flushtest.ScannedPlayers())...)
 		env.Do("SET", ":1:t:7", 1)
+
 		counter := runCountedWorker(env, time.Hour)
-		if walks := counter.reset().walks; walks != 1 {
-			t.Errorf("%d walks at the start, want 1", walks)
-		}
+		assert.Equal(t, counter.reset().walks, 1, "at startup")
+
 		env.Do("HSET", "player:1", "name", "Ann")
 		for _, m := range mappings[:5] {
 			env.Do("INCRBY", m.Table+":1", 5)
 		}
 		env.WaitForScans()
-		if walks := counter.reset().walks; walks != 1 {
-			t.Errorf("%d walks for a drain, want 1", walks)
-		}
+
+		assert.Equal(t, counter.reset().walks, 1, "for a drain")
 		for _, m := range mappings[:5] {
 			env.AssertRows("SELECT id, n FROM "+m.Table, "1 5")
 		}
@@ -151,11 +151,15 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 		scan = lastScan(env, "t")
 		assert.Contains(t, scan.WhyNoKeys, `differs only by the prefix ":1:"`, scan)
 	}
+
 	t.Run("one server", func(t *testing.T) { test(t, flushtest.StartRedis(t)) })
 	t.Run("a cluster", func(t *testing.T) {
-		testcost.Long(t, "the other tests that write a witness to each slot")
+		testcost.Long(t, "the other tests that write a canary key to each slot")
 		c := redistest.ClusterOf(t, redistest.StartCluster(t, 3, 0))
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout,
+			DialTimeout: flushtest.Timeout,
+		})
 		t.Cleanup(func() { _ = rdb.Close() })
 		test(t, rdb)
 	})
@@ -168,6 +172,7 @@ func TestFollowedMappingsBeginWithOneWalk(t *testing.T) {
 		mappings[i].Follow = true
 	}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
+
 	assert.Equal(t, runCountedWorker(env, time.Hour).reset().walks, 1)
 }
 
@@ -176,8 +181,10 @@ func TestFixedKeysNeedNoWalk(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	env.Do("RPUSH", "log", "first")
 	counter := runCountedWorker(env, time.Hour)
+
 	env.Do("RPUSH", "log", "second")
 	env.WaitForScans()
+
 	env.AssertRows(flushtest.SelectLines, "first;second")
 	assert.Equal(t, counter.reset().walks, 0)
 }
@@ -188,34 +195,39 @@ func setKeys(env *flushtest.Env, prefix string, n int) {
 	env.Do("EVAL", "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, 1) end", 0, prefix, n)
 }
 
-// The paused mapping has more keys than a walk keeps for it, so it walks alone.
-func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
+// The paused mapping has more keys than a shared walk buffers, so it gets its own walk.
+func TestPausedBacklogBlocksNoOtherMapping(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const keys = 6000
-	mappings, prefix := counterMappings(2), strings.Repeat("a", 2000)
+	mappings := counterMappings(2)
+	prefix := strings.Repeat("a", 2000)
 	mappings[0].Keys = prefix + "{id}"
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
 	counter := runCountedWorker(env, time.Hour)
-	e := env.NewEngine(env.Conn, nil)
-	env.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
+	engine := env.NewEngine(env.Conn, nil)
+	env.RequireNoError(engine.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
 	setKeys(env, prefix, keys)
 	counter.reset()
-	for look := 1; look <= 2; look++ {
+
+	for round := 1; round <= 2; round++ {
 		setKeys(env, "b:", 100)
-		env.RequireNoError(e.Now(t.Context()))
-		env.WaitForRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
+		env.RequireNoError(engine.Now(t.Context()))
+		env.WaitForRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*round))
 	}
-	env.RequireNoError(e.Resume(t.Context(), "a"))
+
+	env.RequireNoError(engine.Resume(t.Context(), "a"))
 	env.WaitForScans()
 	env.AssertRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
+
 	// Whether the worker can join the scans that are due after the pause depends on when each request reaches it.
-	if walks := counter.reset().walks; walks < 4 || walks > 6 {
-		t.Errorf("%d walks, want one for each look, one for the large mapping, and up to three after the pause", walks)
-	}
+	const walksWhilePaused = 2 + 1 // one per round, and one for the large mapping
+	walks := counter.reset().walks
+	assert.GreaterOrEqual(t, walks, walksWhilePaused+1)
+	assert.LessOrEqual(t, walks, walksWhilePaused+3)
 }
 
-func TestStepsOfAWalk(t *testing.T) {
+func TestWalkReturnsOnlyMatchingKeysInBoundedSteps(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const others = 44_000
@@ -223,40 +235,46 @@ func TestStepsOfAWalk(t *testing.T) {
 	setKeys(env, "a:", 100)
 	setKeys(env, "other:", others)
 	counter := &walkCounter{NoDeadlineConn: env.Conn}
-	walk := func(patterns ...string) walkCounts {
+	walk := func(t *testing.T, patterns ...string) walkCounts {
 		t.Helper()
-		e := env.NewEngine(counter, func(cfg *flush.Config) {
+		engine := env.NewEngine(counter, func(cfg *flush.Config) {
 			cfg.Mappings = counterMappings(len(patterns))
 			for i, pattern := range patterns {
 				cfg.Mappings[i].Keys, cfg.Mappings[i].Take = pattern, false
 				cfg.Mappings[i].Columns[0].Merge = ""
 			}
 		})
-		_, err := e.Resync(t.Context(), "", nil)
-		env.RequireNoError(err)
+		_, err := engine.Resync(t.Context(), "", nil)
+		require.NoError(t, err)
 		return counter.reset()
 	}
 	var twenty []string
 	for _, m := range env.Config.Mappings {
 		twenty = append(twenty, m.Keys)
 	}
-	for _, c := range []struct {
+
+	for _, tt := range []struct {
+		name     string
 		patterns []string
 		keys     int
 	}{
-		{[]string{"a:{id}"}, 100},
-		{twenty, 100},
-		{[]string{"other:{id}:views", "{id}:likes", "a:{id}"}, 100},
-		{[]string{"other:{id}"}, others},
+		{name: "one pattern", patterns: []string{"a:{id}"}, keys: 100},
+		{name: "twenty patterns", patterns: twenty, keys: 100},
+		{name: "suffixes", patterns: []string{"other:{id}:views", "{id}:likes", "a:{id}"}, keys: 100},
+		{name: "most keys match", patterns: []string{"other:{id}"}, keys: others},
 	} {
 		env.Do("DEL", env.Keys().Dirty, env.Keys().Versions)
-		got := walk(c.patterns...)
-		assert.Equal(t, got.steps, 10, c.patterns)
-		assert.Equal(t, got.keys, c.keys, c.patterns)
+		t.Run(tt.name, func(t *testing.T) {
+			got := walk(t, tt.patterns...)
+
+			assert.Equal(t, got.steps, 10)
+			assert.Equal(t, got.keys, tt.keys)
+		})
 	}
+
 	env.Do("FLUSHALL")
 	setKeys(env, "a:"+strings.Repeat("x", 1000), 5000)
-	if got := walk("a:{id}"); got.keys != 5000 || got.mostBytes > 600<<10 {
-		t.Errorf("long keys: %+v, want 5000 keys in steps of about 512 KiB", got)
-	}
+	got := walk(t, "a:{id}")
+	assert.Equal(t, got.keys, 5000)
+	assert.LessOrEqual(t, got.maxBytes, 600<<10, "long keys must arrive in steps of about 512 KiB")
 }

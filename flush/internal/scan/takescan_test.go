@@ -15,17 +15,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestGrowingQueueStaysBehind: the backlog does not vanish at the end of a sweep that has left more than it took.
-func TestGrowingQueueStaysBehind(t *testing.T) {
+// The sweep leaves more entries behind than it consumed.
+func TestGrowingQueueStillReportsBacklogAfterSweep(t *testing.T) {
 	t.Parallel()
-	rdb, writing, goOn := flushtest.StartRedis(t), make(chan struct{}, 1), make(chan struct{})
+	rdb := flushtest.StartRedis(t)
+	writing := make(chan struct{}, 1)
+	unblock := make(chan struct{})
 	env := flushtest.NewEnv(t, rdb, flush.Mapping{
-		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: []flush.Column{{Name: "line", Type: flush.Text}},
+		Keys: "log", Source: flush.Lists, Take: true, Name: "log",
+		Values: []flush.Column{{Name: "line", Type: flush.Text}},
 		Func: func(ctx context.Context, _ *sql.Tx, _ []flush.Entry) error {
 			for {
 				select {
 				case writing <- struct{}{}:
-				case <-goOn:
+				case <-unblock:
 					return nil
 				case <-ctx.Done():
 					return ctx.Err()
@@ -34,20 +37,21 @@ func TestGrowingQueueStaysBehind(t *testing.T) {
 		},
 	})
 	env.RequireNoError(rdb.RPush(t.Context(), "log", "first").Err())
-	e := env.NewEngine(env.Conn, func(c *flush.Config) { c.Interval = time.Hour })
+	engine := env.NewEngine(env.Conn, func(c *flush.Config) { c.Interval = time.Hour })
 	locks, err := lockkeeper.New(env.Conn, lockkeeper.Config{TTL: time.Hour})
 	env.RequireNoError(err)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- errors.Join(e.Run(ctx, locks), locks.Close(t.Context())) }()
+	go func() { ended <- errors.Join(engine.Run(ctx, locks), locks.Close(t.Context())) }()
 	defer func() { stop(); <-ended }()
 
 	<-writing
 	env.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"later"}, 1000)).Err())
 	env.WaitForStatus("the sweep is late", func(s flush.Status) bool { return s.Oldest >= time.Second })
-	close(goOn)
+	close(unblock)
 	env.WaitForStatus("the sweep has ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 1 })
-	s, err := e.Status(t.Context())
+
+	s, err := engine.Status(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, s.Backlogs[0].Entries, 1000)
 	assert.GreaterOrEqual(t, s.Oldest, time.Second)
