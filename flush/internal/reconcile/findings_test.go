@@ -3,7 +3,6 @@ package reconcile_test
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,17 +14,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestVerifyWhileWriting: with writers beside each of its requests and a worker that flushes, verify reports
-// no difference.
-func TestVerifyWhileWriting(t *testing.T) {
+// assertNoFindings checks that Verify found no differing key, orphaned row or unreadable value.
+func assertNoFindings(t *testing.T, got flush.Verified, when string) {
+	t.Helper()
+	assert.Equal(t, got.Differ, 0, when, got)
+	assert.Equal(t, got.Orphans, 0, when, got)
+	assert.Equal(t, got.Unreadable, 0, when, got)
+}
+
+// A writer runs alongside each request of Verify, while a worker flushes.
+func TestVerifyIgnoresConcurrentWrites(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		env.StartWorker("a", env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
+		env.StartWorker("a", env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) {
+			cfg.Batch, cfg.Interval = 50, 5*time.Millisecond
+		})
 		var turns atomic.Int64
 		for range 20 {
 			writeSources(env, turns.Add(1))
 		}
 		env.WaitForStatus("the first writes are flushed", flushtest.IsFlushed)
+
 		var writers sync.WaitGroup
 		defer writers.Wait()
 		tap := flushtest.NewHookConn(env)
@@ -33,6 +42,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 			writers.Go(func() { writeSources(env, turns.Add(1)) })
 			return nil
 		}
+
 		compared := 0
 		for range 4 {
 			found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
@@ -40,24 +50,28 @@ func TestVerifyWhileWriting(t *testing.T) {
 			writers.Wait() // so that no list outgrows its limit
 			for _, v := range found {
 				compared += v.Same + v.Pending
-				assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable+v.Parked, 0, v)
+				assertNoFindings(t, v, "during the writes")
+				assert.Equal(t, v.Parked, 0, v)
 			}
 		}
+		assert.Greater(t, compared, 0)
+
 		env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
 		same := 0
-		for table, v := range env.Verify(flush.VerifyOptions{}) {
+		for _, v := range env.Verify(flush.VerifyOptions{}) {
 			same += v.Same
-			assert.LessOrEqual(t, v.Differ+v.Orphans+v.Pending+v.Unreadable+v.Parked, 0, table, v)
+			assertNoFindings(t, v, "after the writes")
+			assert.Equal(t, v.Pending, 0, v)
+			assert.Equal(t, v.Parked, 0, v)
 		}
-		if compared == 0 || same == 0 {
-			t.Error("nothing was compared")
-		}
+		assert.Greater(t, same, 0)
 	}, flushtest.AllSources()...)
 }
 
 // writeSources writes, deletes and empties keys of several sources. Any goroutine may call it.
 func writeSources(env *flushtest.Env, turn int64) {
-	n, id, other := fmt.Sprint(turn), fmt.Sprint(turn%20), fmt.Sprint(turn*7%23)
+	n := fmt.Sprint(turn)
+	id, other := fmt.Sprint(turn%20), fmt.Sprint(turn*7%23)
 	for _, c := range [][]string{
 		{"player:" + id, "HSET", "name", n, "points", n}, {"player:" + other, "DEL"},
 		{"tags:" + id, "SADD", fmt.Sprint(turn % 7)}, {"tags:" + other, "SPOP"},
@@ -69,16 +83,16 @@ func writeSources(env *flushtest.Env, turn int64) {
 	}
 }
 
-// TestVerifyBesideAQuickWorker: the application changes its keys just before each read of verify, and the worker writes
-// the changes just before each look at the marks. So each comparison finds a difference, and no look finds a mark.
-func TestVerifyBesideAQuickWorker(t *testing.T) {
+// The application changes its keys just before Verify reads them, and the worker flushes them just before Verify checks
+// for dirty keys. Every comparison therefore finds a difference, and no key is ever dirty.
+func TestVerifyIgnoresChangesFlushedBetweenItsRequests(t *testing.T) {
 	t.Parallel()
 	fields := flush.Mapping{
 		Keys: "fields", Each: &flush.Each{}, Table: "field", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "value", Type: flush.Text}},
 	}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)
-	s := env.NewSession()
+	session := env.NewSession()
 	turn := 0
 	change := func() {
 		turn++
@@ -92,71 +106,80 @@ func TestVerifyBesideAQuickWorker(t *testing.T) {
 		if next == flushtest.StepRead {
 			change()
 		} else {
-			env.PassUntilFlushed(s)
+			env.PassUntilFlushed(session)
 		}
 		return nil
 	}
+
 	for _, table := range []string{"greeting", "event", "field"} {
 		found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Table: table})
 		require.NoError(t, err)
 		v := found[0]
-		assert.LessOrEqual(t, v.Differ, 0)
-		assert.NotEqual(t, v.Same+v.Pending, 0)
+		assert.Equal(t, v.Differ, 0, table)
+		assert.NotEqual(t, v.Same+v.Pending, 0, table)
 	}
 }
 
-// TestVerifyDuringAWrite: a key that is written, and perhaps flushed, between any two steps of verify is no
-// difference. The steps are the same on all databases.
-func TestVerifyDuringAWrite(t *testing.T) {
+// The requests are the same on all databases, so SQLite is enough.
+func TestVerifyIgnoresWriteBetweenAnyTwoRequests(t *testing.T) {
 	t.Parallel()
-	for _, what := range []string{"written after", "flushed before", "flushed after"} {
-		t.Run(what, func(t *testing.T) {
-			did, where, _ := strings.Cut(what, " ")
+	for name, tt := range map[string]struct{ isFlushed, beforeRequest bool }{
+		"written after":  {},
+		"flushed before": {isFlushed: true, beforeRequest: true},
+		"flushed after":  {isFlushed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.AllSources()...)
-			s := flushtest.FlushAllSources(env, 3)
-			env = env.WithMappings(flushtest.Players(), flushtest.AllSources()[5], flushtest.AllSources()[6], flushtest.AllSources()[8]) // those whose keys change
+			session := flushtest.FlushAllSources(env, 3)
+			env = env.WithMappings(flushtest.Players(), mappingFor("tag"), mappingFor("queue"), mappingFor("event"))
 			tap := flushtest.NewHookConn(env)
-			e := env.NewEngine(tap, nil)
-			steps, at, worked := 1, 0, false
+			engine := env.NewEngine(tap, nil)
+
+			steps := 1 // the number of requests in the latest run
+			at := 0    // the request at which the keys change
+			hasWritten := false
 			for ; at < steps; at++ {
 				steps = 0
-				work := func() error {
-					if steps++; steps-1 == at && !worked {
-						worked = true // only once, even if a script has to be loaded
+				write := func() error {
+					if steps++; steps-1 == at && !hasWritten {
+						hasWritten = true // only once, even if a script has to be loaded
 						n := strconv.Itoa(at + 10)
 						env.SetMarked("player:1", "points", n)
 						env.DeleteMarked("player:2")
 						env.DoMarked("tags:1", "SADD", n)
 						env.DoMarked("events:1", "XADD", "*", "n", n)
 						env.DoMarked("queue:2", "LSET", "0", n)
-						if did == "flushed" {
-							env.RunPassWith(s)
+						if tt.isFlushed {
+							env.RunPassWith(session)
 						}
 					}
 					return nil
 				}
-				if where == "before" {
-					tap.Before = func(flushtest.Step, []string) error { return work() }
+				if tt.beforeRequest {
+					tap.Before = func(flushtest.Step, []string) error { return write() }
 				} else {
-					tap.After = func(flushtest.Step) error { return work() }
+					tap.After = func(flushtest.Step) error { return write() }
 				}
-				list, err := e.Verify(t.Context(), env.Sink, flush.VerifyOptions{})
-				tap.Before, tap.After, worked = nil, nil, false
+
+				list, err := engine.Verify(t.Context(), env.Sink, flush.VerifyOptions{})
+				tap.Before, tap.After = nil, nil
+				hasWritten = false
 				require.NoError(t, err)
 				for _, v := range list {
-					assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable, 0, at, v)
+					assertNoFindings(t, v, fmt.Sprint("write at request ", at))
 				}
+
 				env.SetMarked("player:2", "points", "1")
 				env.DoMarked("tags:1", "SPOP")
-				env.RunPassWith(s)
+				env.RunPassWith(session)
 			}
-			assert.GreaterOrEqual(t, at, 10)
+			assert.GreaterOrEqual(t, at, 10, "requests tested")
 		})
 	}
 }
 
 // The delete gets its mark between the comparison and the repair.
-func TestRepairOfADeleteOnItsWay(t *testing.T) {
+func TestRepairTreatsInFlightDeleteAsPending(t *testing.T) {
 	t.Parallel()
 	env, _ := flushtest.NewEnvWithOnePlayer(t)
 	env.Do("DEL", "player:1")
@@ -165,7 +188,9 @@ func TestRepairOfADeleteOnItsWay(t *testing.T) {
 			env.DeleteMarked("player:1")
 		}
 	}
+
 	v := env.Verify(flush.VerifyOptions{Repair: true, Deletes: 1, Progress: markAtTheEnd})["player"]
+
 	assert.Equal(t, v.Orphans, 0)
 	assert.Equal(t, v.Pending, 1)
 }

@@ -28,6 +28,7 @@ func dumpRedisAndDatabase(env *flushtest.Env) string {
 		require.NoError(env.T, err)
 		all = append(all, fmt.Sprintf("%q: %x", key, text))
 	}
+
 	tables := []string{"lockkeeper_fence"}
 	for _, m := range env.Config.Mappings {
 		tables = append(tables, m.Table)
@@ -40,14 +41,14 @@ func dumpRedisAndDatabase(env *flushtest.Env) string {
 	return strings.Join(all, "\n")
 }
 
-// TestPlan: a plan says what a pass would do, and changes nothing.
+// A plan predicts what a pass would do, and changes nothing.
 func TestPlan(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 12
-		s := flushtest.FlushAllSources(env, n)
-		e := env.NewEngine(env.Conn, nil)
+		session := flushtest.FlushAllSources(env, n)
+		engine := env.NewEngine(env.Conn, nil)
 		env.SetMarked("player:1", "points", "100")
 		env.SetMarked("player:2", "points", "2") // the same value
 		env.SetMarked("player:100", "name", "new")
@@ -61,54 +62,55 @@ func TestPlan(t *testing.T) {
 		env.DoMarked("tags:100", "SADD", "z")
 		env.DeleteMarked("queue:1")
 		env.DoMarked("events:1", "XADD", "2-1", "n", "1")
-		require.NoError(t, e.Pause(t.Context(), flush.Pause{Table: "board", Reason: "x"}))
+		require.NoError(t, engine.Pause(t.Context(), flush.Pause{Table: "board", Reason: "x"}))
 		env.DoMarked("board:1", "ZADD", "9", "9")
 		env.Do("SADD", env.Keys().Changed, "player:6") // not in the plan
 
 		before := dumpRedisAndDatabase(env)
-		plan, err := e.Plan(t.Context(), env.Sink, flush.PlanOptions{})
+		plan, err := engine.Plan(t.Context(), env.Sink, flush.PlanOptions{})
 		require.NoError(t, err)
-		assert.Equal(t, dumpRedisAndDatabase(env), before)
+		assert.Equal(t, dumpRedisAndDatabase(env), before, "a plan must change nothing")
 		assert.Equal(t, plan.Keys, 13)
 		assert.Equal(t, plan.Unmapped, 1)
 		require.Len(t, plan.Pauses, 1)
 		assert.Len(t, plan.Parked, 2)
+
+		type counts struct{ insert, update, same, delete, missing, park, held int }
+		want := map[string]counts{ // all zero for the other tables
+			"player": {insert: 1, update: 1, same: 2, delete: 1, missing: 1, park: 1},
+			"tag":    {insert: 1, update: 1},
+			"queue":  {delete: 1},
+			"event":  {insert: 1},
+			"board":  {update: 1, held: 1},
+		}
 		for _, p := range plan.Tables {
-			var want string
-			switch p.Table {
-			case "player":
-				want = "insert 1 update 1 same 2 delete 1 missing 1 park 1 held 0"
-			case "tag":
-				want = "insert 1 update 1 same 0 delete 0 missing 0 park 0 held 0"
-			case "queue":
-				want = "insert 0 update 0 same 0 delete 1 missing 0 park 0 held 0"
-			case "event":
-				want = "insert 1 update 0 same 0 delete 0 missing 0 park 0 held 0"
-			case "board":
-				want = "insert 0 update 1 same 0 delete 0 missing 0 park 0 held 1"
-			default:
-				want = "insert 0 update 0 same 0 delete 0 missing 0 park 0 held 0"
-			}
-			got := fmt.Sprintf("insert %d update %d same %d delete %d missing %d park %d held %d", p.Insert, p.Update, p.Same, p.Delete, p.Missing, p.Park, p.Held)
-			assert.Equal(t, got, want, p.Table)
+			got := counts{p.Insert, p.Update, p.Same, p.Delete, p.Missing, p.Park, p.Held}
+			assert.Equal(t, got, want[p.Table], p.Table)
 			assert.Equal(t, p.Problem, "", p.Table)
 			assert.NotEqual(t, p.SQL, "", p.Table)
 			assert.Len(t, p.Changes, p.Insert+p.Update+p.Delete, p.Table)
 		}
-		i := slices.IndexFunc(plan.Tables[0].Changes, func(c flush.Change) bool { return c.Key == "player:1" })
-		assert.GreaterOrEqual(t, i, 0)
-		assert.Equal(t, plan.Tables[0].Changes[i].Do, "update")
-		assert.SliceEqual(t, plan.Tables[0].Changes[i].Columns, []flush.ColumnChange{{Column: "score", Old: "1", New: "100"}})
-		if few, err := e.Plan(t.Context(), env.Sink, flush.PlanOptions{Keys: 3, Changes: 1}); err != nil || few.Keys != 3 || len(few.Tables[0].Changes) > 1 {
-			t.Errorf("%+v, %v", few, err)
-		}
-		// The pass does what the plan says.
-		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 14, Upserts: 1 + 1 + 1 + 4 + 1 + 1 + 1, Deletes: 3, Parked: 2, Missing: 1, Held: 1})
 
-		storetest.Exec(t, env.DB, "DROP TABLE tag")
-		storetest.Exec(t, env.DB, "ALTER TABLE queue DROP COLUMN item")
+		changes := plan.Tables[0].Changes
+		i := slices.IndexFunc(changes, func(c flush.Change) bool { return c.Key == "player:1" })
+		require.GreaterOrEqual(t, i, 0, changes)
+		assert.Equal(t, changes[i].Do, "update")
+		assert.SliceEqual(t, changes[i].Columns, []flush.ColumnChange{{Column: "score", Old: "1", New: "100"}})
+
+		limited, err := engine.Plan(t.Context(), env.Sink, flush.PlanOptions{Keys: 3, Changes: 1})
+		require.NoError(t, err)
+		assert.Equal(t, limited.Keys, 3)
+		assert.LessOrEqual(t, len(limited.Tables[0].Changes), 1)
+
+		// The pass does what the plan says.
+		env.AssertStats(env.RunPassWith(session), flush.Stats{
+			Keys: 14, Upserts: 1 + 1 + 1 + 4 + 1 + 1 + 1, Deletes: 3, Parked: 2, Missing: 1, Held: 1,
+		})
+
+		env.Exec("DROP TABLE tag")
+		env.Exec("ALTER TABLE queue DROP COLUMN item")
 		env.DoMarked("tags:1", "SADD", "y")
-		plan, err = e.Plan(t.Context(), env.Sink, flush.PlanOptions{})
+		plan, err = engine.Plan(t.Context(), env.Sink, flush.PlanOptions{})
 		require.NoError(t, err)
 		for _, p := range plan.Tables {
 			switch p.Table {
@@ -117,28 +119,34 @@ func TestPlan(t *testing.T) {
 				assert.Contains(t, p.DDL, "CREATE TABLE")
 				assert.Equal(t, p.Insert, 1)
 			case "queue":
-				assert.Contains(t, p.Problem, "item", p)
+				assert.Contains(t, p.Problem, "item")
 			default:
-				assert.Equal(t, p.Problem, "")
-				assert.Equal(t, p.DDL, "")
+				assert.Equal(t, p.Problem, "", p.Table)
+				assert.Equal(t, p.DDL, "", p.Table)
 			}
 		}
 	}, flushtest.AllSources()...)
 }
 
-// ownStatement is ViewCounts with the user's own statement.
-func ownStatement(name, statement string) flush.Mapping {
+// customSQL is ViewCounts with the user's own statement.
+func customSQL(name, statement string) flush.Mapping {
 	m := flushtest.ViewCounts()
-	return flush.Mapping{Name: name, Keys: name, Each: m.Each, Take: true, Key: m.Key, Values: []flush.Column{{Name: "n", Type: flush.Int64}}, SQL: []string{statement}}
+	return flush.Mapping{
+		Name: name, Keys: name, Each: m.Each, Take: true,
+		Key:    m.Key,
+		Values: []flush.Column{{Name: "n", Type: flush.Int64}},
+		SQL:    []string{statement},
+	}
 }
 
-// wantPlan compares the numbers of each mapping, and returns the plan.
-func wantPlan(env *flushtest.Env, o flush.PlanOptions, want ...flush.TablePlan) *flush.Plan {
+// assertPlan checks the counts of each mapping, and returns the plan.
+func assertPlan(env *flushtest.Env, o flush.PlanOptions, want ...flush.TablePlan) *flush.Plan {
 	env.T.Helper()
 	p, err := env.NewEngine(env.Conn, nil).Plan(env.T.Context(), env.Sink, o)
 	env.RequireNoError(err)
 	for i, got := range p.Tables {
-		got.Table, got.SQL, got.Changes, got.Staying, got.Warnings = "", "", nil, nil, nil
+		got.Table, got.SQL = "", ""
+		got.Changes, got.Staying, got.Warnings = nil, nil, nil
 		if want[i].Problem != "" && strings.Contains(got.Problem, want[i].Problem) {
 			got.Problem = want[i].Problem
 		}
@@ -149,14 +157,17 @@ func wantPlan(env *flushtest.Env, o flush.PlanOptions, want ...flush.TablePlan) 
 	return p
 }
 
-func TestPlanOfTake(t *testing.T) {
+func TestPlanPredictsWhatIsConsumed(t *testing.T) {
 	t.Parallel()
 	daily := flushtest.ViewKeys()
 	daily.NoRow = flush.NoRowDrop
 	hashes := flushtest.ViewCounts()
 	hashes.Keys, hashes.Each = "post:{id}", nil
+	working := customSQL("own", "UPDATE post SET likes = :n WHERE id = :id")
+	broken := customSQL("broken", "UPDATE nowhere SET n = :n WHERE id = :id")
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		env.CreatePosts().Do("HSET", "views", "post_1", 3, "post_2", "many", "post_3", 0, "post_4", 7, "total", 1)
+		env.CreatePosts()
+		env.Do("HSET", "views", "post_1", 3, "post_2", "many", "post_3", 0, "post_4", 7, "total", 1)
 		env.Do("MSET", "views:mon:2", 1, "views:tue:2", 2, "views:mon:9", 1, "views:mon:x", 1)
 		env.Do("HSET", "post:1", "title", "a")
 		env.SetMarked("post:3", "views", "4") // its mark must not make it count twice
@@ -164,7 +175,8 @@ func TestPlanOfTake(t *testing.T) {
 		env.Do("HSET", "own", "post_1", 5)
 		env.Do("HSET", "broken", "post_1", 5)
 		size := env.Do("DBSIZE")
-		p := wantPlan(env, flush.PlanOptions{},
+
+		p := assertPlan(env, flush.PlanOptions{},
 			flush.TablePlan{Update: 1, Same: 1, Park: 2, NoRow: 1, Take: 4, Stay: 1},
 			flush.TablePlan{Update: 2, NoRow: 1, Drop: 1, Take: 3, Stay: 1},
 			flush.TablePlan{Update: 1, Take: 1, Stay: 1},
@@ -183,57 +195,68 @@ func TestPlanOfTake(t *testing.T) {
 		env.AssertRows("SELECT views, likes FROM post ORDER BY id", "103 5;203 0;304 0")
 		env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "2")
 		env.AssertReply("map[total:1]", "HGETALL", "views")
-	}, flushtest.ViewCounts(), daily, hashes, flushtest.LogQueue(), ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id"), ownStatement("broken", "UPDATE nowhere SET n = :n WHERE id = :id"))
+	}, flushtest.ViewCounts(), daily, hashes, flushtest.LogQueue(), working, broken)
 }
 
-func TestPlanOfALongQueue(t *testing.T) {
+func TestPlanReadsLongQueueFromOldestEnd(t *testing.T) {
 	t.Parallel()
 	for push, oldest := range map[string]flush.End{"RPUSH": flush.Left, "LPUSH": flush.Right} {
-		m := flushtest.LogQueue()
-		m.Each = &flush.Each{Oldest: oldest}
-		env, args := flushtest.NewEnv(t, flushtest.StartRedis(t), m), []any{push, "log", "first"}
-		for i := range 2499 {
-			args = append(args, strings.Repeat("x", i))
-		}
-		env.Do(args...)
-		before := dumpRedisAndDatabase(env)
-		wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 2500, Take: 2500})
-		p := wantPlan(env, flush.PlanOptions{Keys: 7, Changes: 1}, flush.TablePlan{Insert: 7, Take: 7, HasMore: true})
-		if changes := p.Tables[0].Changes; len(changes) != 1 || changes[0].Columns[0].New != `"first"` || dumpRedisAndDatabase(env) != before {
-			t.Errorf("the plan has written something, or has the wrong changes: %v", changes)
-		}
-		env.Do("CONFIG", "SET", "maxmemory", "1gb")
-		env.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
-		wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 2500, Problem: "allkeys-lru"})
+		t.Run(push, func(t *testing.T) {
+			m := flushtest.LogQueue()
+			m.Each = &flush.Each{Oldest: oldest}
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+			args := []any{push, "log", "first"}
+			for i := range 2499 {
+				args = append(args, strings.Repeat("x", i))
+			}
+			env.Do(args...)
+			before := dumpRedisAndDatabase(env)
+
+			assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 2500, Take: 2500})
+			p := assertPlan(env, flush.PlanOptions{Keys: 7, Changes: 1}, flush.TablePlan{
+				Insert: 7, Take: 7, HasMore: true,
+			})
+			changes := p.Tables[0].Changes
+			require.Len(t, changes, 1)
+			assert.Equal(t, changes[0].Columns[0].New, `"first"`)
+			assert.True(t, dumpRedisAndDatabase(env) == before, "a plan must change nothing") // too large to print
+
+			env.Do("CONFIG", "SET", "maxmemory", "1gb")
+			env.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+			assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 2500, Problem: "allkeys-lru"})
+		})
 	}
 }
 
-func TestPlanAfterARestore(t *testing.T) {
+func TestPlanReportsHaltAfterRestore(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	env.Do("RPUSH", "log", "a")
 	env.RunPass()
 	env.Do("RPUSH", "log", "b")
 	env.RunPass()
+
 	env.Exec("DELETE FROM lockkeeper_taken")
 	env.Do("RPUSH", "log", "c")
 	_, err := env.NewSession().Pass(t.Context())
 	env.AssertContains(err, flush.ErrRestored.Error())
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "--accept-restored"})
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "--accept-restored"})
+
 	env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(t.Context()))
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 1, Take: 1})
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 1, Take: 1})
 }
 
-func TestPlanMakesEachRowOnce(t *testing.T) {
+func TestPlanInsertsEachRowOnce(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewKeys()
 	m.Write, m.Create = "", true
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), m)
 	env.Do("MSET", "views:mon:5000001", 1, "views:tue:5000001", 1, "views:mon:5000002", 1)
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 2, Update: 1, Take: 3})
+
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 2, Update: 1, Take: 3})
 }
 
-func TestPlanFindsAMissingRight(t *testing.T) {
+func TestPlanReportsMissingPrivileges(t *testing.T) {
 	t.Parallel()
 	database := storetest.NewDatabase(t, "PostgreSQL")
 	env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), flushtest.ViewCounts()).CreatePosts()
@@ -244,16 +267,21 @@ func TestPlanFindsAMissingRight(t *testing.T) {
 	database.URL = u.String()
 	env.Sink, err = flush.NewSQL(database.Open(t), database.Kind, env.Config.Mappings)
 	env.RequireNoError(err)
+
 	env.Do("HSET", "views", "post_1", 1)
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table post"})
-	both, err := flush.NewSQL(database.Open(t), database.Kind, []flush.Mapping{ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id"), flushtest.ViewCounts()})
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table post"})
+
+	both, err := flush.NewSQL(database.Open(t), database.Kind, []flush.Mapping{
+		customSQL("own", "UPDATE post SET likes = :n WHERE id = :id"), flushtest.ViewCounts(),
+	})
 	env.RequireNoError(err)
 	for _, want := range []string{"mapping own: ", "requires the privileges SELECT, UPDATE"} {
 		env.AssertContains(both.CheckMappings(t.Context()), want)
 	}
+
 	env.Exec("GRANT UPDATE ON post TO planner")
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table lockkeeper_"})
-	env.Exec("DROP TABLE post") // also drops the rights
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table lockkeeper_"})
+	env.Exec("DROP TABLE post") // also drops the privileges
 }
 
 func TestPlanChecksAMirrorsPrivilegesAndStillComparesRows(t *testing.T) {
@@ -270,17 +298,15 @@ func TestPlanChecksAMirrorsPrivilegesAndStillComparesRows(t *testing.T) {
 	u.User = url.User("previewer")
 	database.URL = u.String()
 	env.Sink = env.NewSink(database.Open(t))
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Update: 1, Problem: "permission denied for table player"})
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Update: 1, Problem: "permission denied for table player"})
 
 	env.Exec("ALTER TABLE player DROP lockkeeper_version")
 	plan, err := env.NewEngine(env.Conn, nil).Plan(t.Context(), env.Sink, flush.PlanOptions{})
 	env.RequireNoError(err)
-	if got := plan.Tables[0].SQL; strings.Contains(got, "lockkeeper_version") {
-		t.Errorf("got %s, want only the table's own columns", got)
-	}
+	assert.NotContains(t, plan.Tables[0].SQL, "lockkeeper_version", "the SQL must use only existing columns")
 
 	env.Exec("GRANT INSERT, UPDATE ON player TO previewer")
-	wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Update: 1})
+	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Update: 1})
 	env.Exec("DROP TABLE player") // also drops the privileges
 }
 
@@ -289,7 +315,9 @@ func TestPlanFindsFollowedKeys(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
 	env.Do("HSET", "player:1", "name", "unmarked")
 	env.SetMarked("player:2", "name", "marked")
+
 	plan, err := env.NewEngine(env.Conn, nil).Plan(t.Context(), env.Sink, flush.PlanOptions{})
+
 	require.NoError(t, err)
 	assert.Equal(t, plan.Tables[0].Insert, 2)
 }

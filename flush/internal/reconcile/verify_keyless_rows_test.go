@@ -17,6 +17,7 @@ func TestOrphanSearchIsSecondHalfOfProgress(t *testing.T) {
 
 	var shares []float64
 	env.Verify(flush.VerifyOptions{Progress: func(p flush.Progress) { shares = append(shares, p.Share) }})
+
 	if !slices.Contains(shares, 0.75) {
 		t.Errorf("got progress %v, want 0.75 after one of two expected rows", shares)
 	}

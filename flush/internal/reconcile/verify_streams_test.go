@@ -9,10 +9,10 @@ import (
 
 func TestVerifyStreamWithBadEntries(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.AllSources()[8])
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappingFor("event"))
 	verify := func(opts flush.VerifyOptions, want flush.Verified) {
 		t.Helper()
-		wantVerified(env, env.Verify(opts), map[string]flush.Verified{"event": want})
+		assertVerified(env, env.Verify(opts), map[string]flush.Verified{"event": want})
 	}
 	env.Exec("CREATE TRIGGER reject BEFORE INSERT ON event WHEN new.n = 13 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
 

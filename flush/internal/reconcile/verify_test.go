@@ -13,16 +13,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
-	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// wantVerified compares the counts of some tables. All others must have no difference.
-func wantVerified(env *flushtest.Env, found, want map[string]flush.Verified) {
+// assertVerified compares the counts of some tables. All others must have no difference.
+func assertVerified(env *flushtest.Env, found, want map[string]flush.Verified) {
 	env.T.Helper()
 	for table, got := range found {
-		expected, some := want[table]
-		if !some {
+		expected, isListed := want[table]
+		if !isListed {
 			expected = flush.Verified{Keys: got.Keys, Rows: got.Rows, Same: got.Keys}
 		}
 		expected.Table, expected.Differences = table, got.Differences
@@ -32,17 +31,19 @@ func wantVerified(env *flushtest.Env, found, want map[string]flush.Verified) {
 	}
 }
 
-// TestVerify plants every kind of difference, in the database and on Redis.
-func TestVerify(t *testing.T) {
+// The differences are planted both in the database and in Redis.
+func TestVerifyFindsAndRepairsEveryKindOfDifference(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 12
-		s := flushtest.FlushAllSources(env, n)
-		wantVerified(env, env.Verify(flush.VerifyOptions{}), nil)
-		if found := env.Verify(flush.VerifyOptions{}); len(found) != 9 || found["tag"].Keys != n || found["tag"].Rows != n || found["event"].Rows != 0 {
-			t.Fatalf("%+v", found)
-		}
+		session := flushtest.FlushAllSources(env, n)
+		assertVerified(env, env.Verify(flush.VerifyOptions{}), nil)
+		initial := env.Verify(flush.VerifyOptions{})
+		require.Equal(t, len(initial), 9)
+		require.Equal(t, initial["tag"].Keys, n)
+		require.Equal(t, initial["tag"].Rows, n)
+		require.Equal(t, initial["event"].Rows, 0)
 
 		for _, plant := range []string{
 			"UPDATE player SET score = 1000 WHERE id = 1",
@@ -72,7 +73,7 @@ func TestVerify(t *testing.T) {
 			"UPDATE event SET n = 7 WHERE id = 2 AND entry = '1-2'",
 			"DELETE FROM event WHERE id = 3",
 		} {
-			storetest.Exec(t, env.DB, plant)
+			env.Exec(plant)
 		}
 		env.Do("HSET", "player:6", "points", "66") // without a mark
 		env.Do("HSET", "player:600", "points", "6")
@@ -84,6 +85,7 @@ func TestVerify(t *testing.T) {
 		// A bad value that was marked is parked.
 		env.Do("SET", "visits:10", "bad")
 		env.Do("SADD", env.Keys().Changed, "visits:10")
+
 		want := map[string]flush.Verified{
 			"player":   {Keys: n, Rows: n, Same: 3, Differ: 7, Orphans: 2, Pending: 1, Unreadable: 1},
 			"stats":    {Keys: n, Rows: n, Same: n - 1, Differ: 1, Orphans: 1},
@@ -96,7 +98,7 @@ func TestVerify(t *testing.T) {
 			"event":    {Keys: n - 1, Same: n - 4, Differ: 3},
 		}
 		found := env.Verify(flush.VerifyOptions{Differences: 100})
-		wantVerified(env, found, want)
+		assertVerified(env, found, want)
 		for _, expected := range []flush.Difference{
 			{Key: "player:1", Table: "player", Column: "score", Redis: "1", Database: "1000"},
 			{Key: "player:2", Table: "player", Column: "name", Redis: `"n2"`, Database: "NULL"},
@@ -106,9 +108,10 @@ func TestVerify(t *testing.T) {
 			{Key: "player:1:stats:2026-01-03", Table: "stats", Redis: "no key", Database: "a row"},
 		} {
 			if !slices.Contains(found[expected.Table].Differences, expected) {
-				t.Errorf("not found: %+v in %+v", expected, found[expected.Table].Differences)
+				t.Errorf("got %+v, want it to contain %+v", found[expected.Table].Differences, expected)
 			}
 		}
+
 		// One table, a sample, and few differences.
 		one := env.Verify(flush.VerifyOptions{Table: "board"})
 		require.Equal(t, len(one), 1)
@@ -119,14 +122,14 @@ func TestVerify(t *testing.T) {
 		assert.LessOrEqual(t, len(one["player"].Differences), 1)
 
 		// Repair marks all keys that differ. Rows without a key stay.
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		fixed := env.Verify(flush.VerifyOptions{Repair: true})
 		for table, v := range fixed {
 			assert.Equal(t, v.Repaired, v.Differ+v.Unreadable, table)
 			assert.Equal(t, v.Deleted, 0, table)
 		}
-		env.PassUntilFlushed(s)
-		wantVerified(env, env.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
+		env.PassUntilFlushed(session)
+		assertVerified(env, env.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
 			"player":   {Keys: n, Rows: n + 2, Same: n - 1, Orphans: 2, Parked: 1},
 			"stats":    {Keys: n, Rows: n + 1, Same: n, Orphans: 1},
 			"greeting": {Keys: n, Rows: n + 1, Same: n, Orphans: 1},
@@ -135,15 +138,17 @@ func TestVerify(t *testing.T) {
 			"queue":    {Keys: n - 1, Rows: n, Same: n - 1, Orphans: 1},
 			"event":    {Keys: n - 1, Same: n - 1},
 		})
+
 		// Rows without a key are deleted, unless there are too many.
 		v := env.Verify(flush.VerifyOptions{Table: "player", Repair: true, Deletes: 0.1})["player"]
-		assert.True(t, v.TooMany)
+		assert.True(t, v.TooMany, "the orphans must exceed the limit", v)
 		assert.Equal(t, v.Deleted, 0)
-		env.PassUntilFlushed(s)
+		env.PassUntilFlushed(session)
 		env.AssertRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
+
 		env.Verify(flush.VerifyOptions{Repair: true, Deletes: 0.5})
-		env.PassUntilFlushed(s)
-		wantVerified(env, env.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
+		env.PassUntilFlushed(session)
+		assertVerified(env, env.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
 			"player":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
 			"visits":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
 			"tag":      {Keys: n - 1, Rows: n - 1, Same: n - 1},
@@ -158,61 +163,87 @@ func TestVerify(t *testing.T) {
 // A write with a merge lets the database compare the keys, and so does verify.
 func TestVerifyFindsTheRowOfAMerge(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{Keys: "best:{name}", Table: "best", Create: true,
-		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Max}}})
-	env.Exec("DROP TABLE best", "CREATE TABLE best (name TEXT COLLATE NOCASE PRIMARY KEY, score INTEGER)", "INSERT INTO best VALUES ('Ann', 1)")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "best:{name}", Table: "best", Create: true,
+		Key:     []flush.Column{{Name: "name", Type: flush.Text}},
+		Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Max}},
+	})
+	env.Exec(
+		"DROP TABLE best",
+		"CREATE TABLE best (name TEXT COLLATE NOCASE PRIMARY KEY, score INTEGER)",
+		"INSERT INTO best VALUES ('Ann', 1)",
+	)
 	env.Sink = env.NewSink(env.DB)
 	env.SetMarked("best:ann", "score", "5")
 	env.RunPass()
 	env.AssertRows("SELECT name, score FROM best", "Ann 5")
+
 	found := env.Verify(flush.VerifyOptions{Sample: 5})["best"]
+
 	assert.Equal(t, found.Same, 1, found)
 }
 
 // absoluteCounts sets a column of existing rows to the fields of one hash.
 func absoluteCounts(column string, merge flush.Merge) flush.Mapping {
 	m := flushtest.ViewCounts()
-	m.Name, m.Keys, m.Take, m.Each.Name = column, "counts", false, column+"_{id}"
+	m.Name = column
+	m.Keys = "counts"
+	m.Each.Name = column + "_{id}"
+	m.Take = false
 	m.Columns = []flush.Column{{Name: column, Type: flush.Int64, Merge: merge}}
 	return m
 }
 
-func TestVerifyOfEntries(t *testing.T) {
+func TestVerifyComparesAndRepairsIndividualEntries(t *testing.T) {
 	t.Parallel()
-	titles := flush.Mapping{Name: "titles", Keys: "post:{id}", Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop, Absent: flush.AbsentKeep,
-		Key: flushtest.ViewCounts().Key, Columns: []flush.Column{{Name: "title", Type: flush.Text}}}
-	first := flush.Mapping{Keys: "first", Each: &flush.Each{Name: "{at}"}, Table: "first_seen", Create: true, Write: flush.Insert,
-		Key: []flush.Column{{Name: "at", Type: "timestamp(s)"}}, Columns: []flush.Column{{Name: "who", Type: flush.Text}}}
+	titles := flush.Mapping{
+		Name: "titles", Keys: "post:{id}", Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
+		Absent:  flush.AbsentKeep,
+		Key:     flushtest.ViewCounts().Key,
+		Columns: []flush.Column{{Name: "title", Type: flush.Text}},
+	}
+	first := flush.Mapping{
+		Keys: "first", Each: &flush.Each{Name: "{at}"}, Table: "first_seen", Create: true, Write: flush.Insert,
+		Key:     []flush.Column{{Name: "at", Type: "timestamp(s)"}},
+		Columns: []flush.Column{{Name: "who", Type: flush.Text}},
+	}
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		env.CreatePosts().Do("HSET", "counts", "views_1", 5, "views_2", "many", "views_9", 1, "likes_1", 4, "likes_2", 4, "total", 1)
+		env.CreatePosts()
+		env.Do("HSET", "counts",
+			"views_1", 5, "views_2", "many", "views_9", 1, "likes_1", 4, "likes_2", 4, "total", 1)
 		env.Do("HSET", "first", 60, "Ann")
 		env.SetMarked("post:1", "title", "A")
 		env.SetMarked("post:2", "other", "x")
 		env.SetMarked("post:9", "title", "I")
-		wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Update: 1, Park: 2, NoRow: 1, Stay: 1}, flush.TablePlan{Update: 2},
-			flush.TablePlan{Update: 1, Same: 1, NoRow: 1, Drop: 1}, flush.TablePlan{Insert: 1})
-		s := env.NewSession()
-		env.PassUntilIdle(s)
+		assertPlan(env, flush.PlanOptions{},
+			flush.TablePlan{Update: 1, Park: 2, NoRow: 1, Stay: 1},
+			flush.TablePlan{Update: 2},
+			flush.TablePlan{Update: 1, Same: 1, NoRow: 1, Drop: 1},
+			flush.TablePlan{Insert: 1})
+		session := env.NewSession()
+		env.PassUntilIdle(session)
+
 		env.Do("HSET", "first", 60, "Bob", 120, "Cy")
-		storetest.Exec(t, env.DB, "UPDATE post SET views = 6, likes = 2 * id + 1, title = 'z'")
+		env.Exec("UPDATE post SET views = 6, likes = 2 * id + 1, title = 'z'")
 		want := map[string]flush.Verified{
 			"views":      {KeepsRows: true, Keys: 3, Differ: 1, Parked: 2},
 			"likes":      {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
 			"titles":     {KeepsRows: true, Keys: 3, Differ: 1, Same: 1, Dropped: 1},
 			"first_seen": {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
 		}
-		wantVerified(env, env.Verify(flush.VerifyOptions{}), want)
-		env.AssertContains(env.Verify(flush.VerifyOptions{Table: "likes"})["likes"].Differences, "[{counts likes likes 4 3 likes_1}]")
+		assertVerified(env, env.Verify(flush.VerifyOptions{}), want)
+		likes := env.Verify(flush.VerifyOptions{Table: "likes"})["likes"]
+		env.AssertContains(likes.Differences, "[{counts likes likes 4 3 likes_1}]")
+
 		env.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
-		env.PassUntilIdle(s)
+		env.PassUntilIdle(session)
 		env.AssertRows("SELECT title, views, likes FROM post ORDER BY id", "A 5 4;z 6 5;z 6 7")
 		env.AssertRows("SELECT who FROM first_seen ORDER BY who", "Ann;Cy")
 	}, absoluteCounts("views", ""), absoluteCounts("likes", flush.Max), titles, first)
 }
 
-// TestVerifyHoldsABatch: verify holds the values of only one batch at a time. The test measures the heap, so
-// no other test may run at the same time.
-func TestVerifyHoldsABatch(t *testing.T) {
+// The test measures the heap, so it must not run in parallel.
+func TestVerifyKeepsOnlyOneBatchInMemory(t *testing.T) {
 	testcost.Long(t, "the tests with many megabytes")
 	const keys, size = 30, 1 << 20
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
@@ -220,36 +251,38 @@ func TestVerifyHoldsABatch(t *testing.T) {
 		env.SetMarked(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
 	}
 	env.PassUntilFlushed(env.NewSession())
+
 	tap := flushtest.NewHookConn(env)
-	live := func() int {
+	heapSize := func() int {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}
-	before, peak := live(), 0
-	tap.After = func(flushtest.Step) error { peak = max(peak, live()); return nil }
+	before, peak := heapSize(), 0
+	tap.After = func(flushtest.Step) error { peak = max(peak, heapSize()); return nil }
 	verify := func(want flush.Verified) {
 		t.Helper()
 		found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Differences: 1})
 		require.NoError(t, err)
-		wantVerified(env, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
+		assertVerified(env, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
 	}
+
 	verify(flush.Verified{Keys: keys, Rows: keys, Same: keys})
-	if most := 20 << 20; peak-before > most {
-		t.Errorf("verify has held %d MiB; want at most %d", (peak-before)>>20, most>>20)
-	}
+	assert.LessOrEqual(t, peak-before, 20<<20, "heap growth in bytes")
+
 	for i := range keys { // now only the rows are large
 		env.Do("HSET", fmt.Sprint("player:", i), "name", "x")
 	}
 	verify(flush.Verified{Keys: keys, Rows: keys, Differ: keys})
+
 	env.Do("FLUSHALL")
 	verify(flush.Verified{Rows: keys, Orphans: keys})
 }
 
 // A scan that overlaps an acknowledgment leaves a "?" before the digest (see TestScanDuringAnAckKeepsTheDigest).
 // That must not make the key look changed, or Verify would count its missing row as pending until the next scan.
-func TestVerifyAfterAScanDuringAnAck(t *testing.T) {
+func TestVerifyFindsMissingRowAfterScanDuringAck(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
 	env.Do("HSET", "player:1", "points", 1)
@@ -264,7 +297,7 @@ func TestVerifyAfterAScanDuringAnAck(t *testing.T) {
 	env.Do("HSET", digests, "player:1", "?"+strings.TrimPrefix(digest, "?"))
 	env.Exec("DELETE FROM player")
 
-	if got := env.Verify(flush.VerifyOptions{})["player"]; got.Differ != 1 || got.Pending != 0 {
-		t.Errorf("got %d different and %d pending keys, want 1 and 0", got.Differ, got.Pending)
-	}
+	got := env.Verify(flush.VerifyOptions{})["player"]
+	assert.Equal(t, got.Differ, 1)
+	assert.Equal(t, got.Pending, 0)
 }
