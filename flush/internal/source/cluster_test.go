@@ -2,7 +2,6 @@ package source_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -25,7 +24,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// TestKeysOnCluster: a job on a Redis Cluster of three primaries.
+// The cases share a Redis Cluster with three primaries.
 func TestKeysOnCluster(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
@@ -41,13 +40,13 @@ func TestKeysOnCluster(t *testing.T) {
 	})
 }
 
-func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	env := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
+func markedOnCluster(t *testing.T, cluster *flushtest.Cluster) {
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.TaggedPlayers())
 	for i := range 5 {
 		env.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", strconv.Itoa(i))
 	}
-	s := env.NewSession()
-	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 5})
+	session := env.NewSession()
+	env.AssertStats(env.RunPassWith(session), flush.Stats{Keys: 5, Upserts: 5})
 
 	// The application marks in its own transactions.
 	k := env.Keys()
@@ -60,31 +59,31 @@ func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		tx.SAdd(t.Context(), k.Deleted, flushtest.TaggedPrefix+"2")
 	})
 	env.DeleteMarked(flushtest.TaggedPrefix + "3")
-	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+	env.AssertStats(env.RunPassWith(session), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
 	env.AssertRows(flushtest.SelectPlayers, "0 n 0;1 n 11;4 n 4")
 
-	// A transaction can't mark a key of another slot. The mark of such a key does not hold up others.
+	// A transaction can't mark a key of another slot. The mark of such a key does not block others.
 	env.Do("HSET", "player:7", "name", "elsewhere")
 	env.Do("SADD", k.Deleted, "player:7", flushtest.TaggedPrefix+"4")
 	env.Do("DEL", flushtest.TaggedPrefix+"4")
-	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
+	env.AssertStats(env.RunPassWith(session), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
 	env.AssertParked("player:7", "no mapping matches")
 
-	e := env.NewEngine(env.Conn, nil)
-	found, err := e.Resync(t.Context(), "", nil)
+	engine := env.NewEngine(env.Conn, nil)
+	found, err := engine.Resync(t.Context(), "", nil)
 	assert.NoError(t, err)
 	assert.Equal(t, found, flush.Resync{Keys: 2, Marked: 2})
 	env.AssertDirtyAndParked(2, 1)
 }
 
-func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	ms := flushtest.PlayerKeysOfEachType()
-	for i := range ms {
-		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 1
+func scannedOnCluster(t *testing.T, cluster *flushtest.Cluster) {
+	mappings := flushtest.PlayerKeysOfEachType()
+	for i := range mappings {
+		mappings[i].Scan, mappings[i].ScanDeletes = time.Hour, 1
 	}
-	env := flushtest.NewEnv(t, c.Client, ms...)
-	e := env.NewEngine(env.Conn, nil)
-	s := env.Begin(e)
+	env := flushtest.NewEnv(t, cluster.Client, mappings...)
+	engine := env.NewEngine(env.Conn, nil)
+	session := env.Begin(engine)
 	const keys = 40
 	for i := range keys {
 		key := "player:" + strconv.Itoa(i)
@@ -97,17 +96,19 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	}
 	scan := func(want flush.ScanResult) {
 		t.Helper()
-		for _, m := range ms {
-			got, err := e.Scan(t.Context(), m.Table)
-			got.At, got.Took, want.Table = time.Time{}, 0, m.Table
-			assert.NoError(t, err)
+		for _, m := range mappings {
+			got, err := engine.Scan(t.Context(), m.Table)
+			got.At, got.Took = time.Time{}, 0
+			want.Table = m.Table
+			assert.NoError(t, err, m.Table)
 			assert.Equal(t, got, want)
 		}
 	}
-	scan(flush.ScanResult{Keys: keys, Changed: keys})
-	env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
 
-	c.MoveSlot(t, "player:1:hash", func() {
+	scan(flush.ScanResult{Keys: keys, Changed: keys})
+	env.AssertStats(env.PassUntilIdle(session), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
+
+	cluster.MoveSlot(t, "player:1:hash", func() {
 		env.Do("HSET", "player:1:hash", "name", "moved")
 		env.Do("SET", "player:2:string", "new")
 		env.Do("SREM", "player:3:set", "a")
@@ -115,73 +116,83 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		env.Do("LPOP", "player:5:list")
 		env.Do("XADD", "player:6:stream", "2-1", "f", "v")
 		scan(flush.ScanResult{Keys: keys, Changed: 1})
-		env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
+		env.AssertStats(env.PassUntilIdle(session), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
 	})
-	env.AssertTables(map[string]string{"name FROM player_hash WHERE id = 1": "moved", "text FROM player_string WHERE id = 2": "new", "count(*) FROM player_stream": strconv.Itoa(keys + 1)})
+	env.AssertTables(map[string]string{
+		"name FROM player_hash WHERE id = 1":   "moved",
+		"text FROM player_string WHERE id = 2": "new",
+		"count(*) FROM player_stream":          strconv.Itoa(keys + 1),
+	})
 
-	for _, m := range ms {
+	for _, m := range mappings {
 		env.Do("DEL", strings.Replace(m.Keys, "{id}", "7", 1))
 	}
 	scan(flush.ScanResult{Keys: keys - 1, Gone: 1, Deleted: 1})
-	env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
+	env.AssertStats(env.PassUntilIdle(session), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
+
 	env.Do("SET", "player:8:string", "unmarked")
 	env.Do("DEL", "player:9:string")
-	found, err := e.Verify(t.Context(), env.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
+	found, err := engine.Verify(t.Context(), env.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
 	require.NoError(t, err)
 	for _, v := range found {
-		if v.Table == "player_string" && (v.Differ != 1 || v.Repaired != 1 || v.Deleted != 1) || v.Table != "player_string" && v.Same != keys-1 {
-			t.Errorf("verify: %+v", v)
+		if v.Table != "player_string" {
+			assert.Equal(t, v.Same, keys-1, v.Table)
+			continue
 		}
+		assert.Equal(t, v.Differ, 1)
+		assert.Equal(t, v.Repaired, 1)
+		assert.Equal(t, v.Deleted, 1)
 	}
-	env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	env.AssertStats(env.PassUntilIdle(session), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 }
 
-// refusedOnCluster: a job that can't work on a cluster says so at the start, with the remedy.
-func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	env := flushtest.NewEnv(t, c.Client)
-	refused := func(what string, err error, words ...string) {
+// refusedOnCluster checks that a job that can't run on a cluster fails at startup, and suggests a fix.
+func refusedOnCluster(t *testing.T, cluster *flushtest.Cluster) {
+	env := flushtest.NewEnv(t, cluster.Client)
+	assertRejected := func(what string, err error, words ...string) {
 		t.Helper()
-		if !errors.Is(err, flush.ErrCluster) {
-			t.Errorf("%s: %v; want ErrCluster", what, err)
-			return
-		}
+		assert.ErrorIs(t, err, flush.ErrCluster, what)
 		for _, word := range words {
-			assert.Contains(t, err.Error(), word, what, err)
+			assert.ErrorContains(t, err, word, what)
 		}
 	}
+
 	remedy := []string{`"player:{id}"`, `"{{players}}:player:{id}"`, "scan"}
-	refused("run", env.NewEngine(env.Conn, nil).Run(t.Context(), env.NewLocks(lockkeeper.Config{})), remedy...)
-	for what, do := range map[string]func(e *flush.Engine) error{
-		"status": func(e *flush.Engine) error { _, err := e.Status(t.Context()); return err },
-		"resync": func(e *flush.Engine) error { _, err := e.Resync(t.Context(), "", nil); return err },
-		"plan":   func(e *flush.Engine) error { _, err := e.Plan(t.Context(), env.Sink, flush.PlanOptions{}); return err },
-		"verify": func(e *flush.Engine) error {
-			_, err := e.Verify(t.Context(), env.Sink, flush.VerifyOptions{})
+	assertRejected("run", env.NewEngine(env.Conn, nil).Run(t.Context(), env.NewLocks(lockkeeper.Config{})), remedy...)
+	for what, do := range map[string]func(engine *flush.Engine) error{
+		"status": func(engine *flush.Engine) error { _, err := engine.Status(t.Context()); return err },
+		"resync": func(engine *flush.Engine) error { _, err := engine.Resync(t.Context(), "", nil); return err },
+		"plan": func(engine *flush.Engine) error {
+			_, err := engine.Plan(t.Context(), env.Sink, flush.PlanOptions{})
 			return err
 		},
-		"parked": func(e *flush.Engine) error {
-			return e.EachParked(t.Context(), func(flush.Parked) bool { return true })
+		"verify": func(engine *flush.Engine) error {
+			_, err := engine.Verify(t.Context(), env.Sink, flush.VerifyOptions{})
+			return err
+		},
+		"parked": func(engine *flush.Engine) error {
+			return engine.EachParked(t.Context(), func(flush.Parked) bool { return true })
 		},
 	} {
-		refused(what, do(env.NewEngine(env.Conn, nil)), remedy...)
+		assertRejected(what, do(env.NewEngine(env.Conn, nil)), remedy...)
 	}
-	refused("a producer", env.Producer.Set(t.Context(), "player:7", "name", "Ann"), "{players}", "player:7")
-	if n := env.Do("EXISTS", "player:7"); n != int64(0) {
-		t.Error("the producer has written to a key in another slot")
-	}
+
+	assertRejected("a producer", env.Producer.Set(t.Context(), "player:7", "name", "Ann"), "{players}", "player:7")
+	env.AssertReply("0", "EXISTS", "player:7")
+
 	m := flushtest.Players()
 	m.Scan = time.Minute
 	bare := struct{ lockkeeper.Conn }{env.Conn}
 	_, err := env.NewEngine(bare, func(cfg *flush.Config) { cfg.Mappings = []flush.Mapping{m} }).Status(t.Context())
-	refused("a Conn with scripts only", err, "Scanner")
+	assertRejected("a Conn with scripts only", err, "Scanner")
 }
 
-// manyOnCluster: more values than fit into a batch, some of them large. The user has no right to the witnesses.
-func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
+// manyOnCluster flushes several batches with some large values, without permission to access the canary keys.
+func manyOnCluster(t *testing.T, cluster *flushtest.Cluster) {
 	m := flushtest.Players()
 	m.Scan = time.Hour
-	env := flushtest.NewEnv(t, c.Client, m)
-	pipe := c.Client.Pipeline()
+	env := flushtest.NewEnv(t, cluster.Client, m)
+	pipe := cluster.Client.Pipeline()
 	for i := range 300 {
 		size := 10
 		if i%10 == 0 {
@@ -191,80 +202,87 @@ func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	}
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
-	e := env.NewEngine(flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func(keys []string) error {
+	engine := env.NewEngine(flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func(keys []string) error {
 		if len(keys) == 1 && strings.HasSuffix(keys[0], ":lk-witness") {
 			return lockkeeper.NewReplyError("NOPERM no permissions to access a key")
 		}
 		return nil
 	}}, nil)
-	found, err := e.Scan(t.Context(), "player")
+
+	found, err := engine.Scan(t.Context(), "player")
 	require.NoError(t, err)
 	require.Equal(t, found.Changed, 300)
-	env.AssertStats(env.PassUntilIdle(env.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
-	env.AssertRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
+	env.AssertStats(env.PassUntilIdle(env.Begin(engine)), flush.Stats{Keys: 300, Upserts: 300})
+	const scoreSum, totalSize = 300 * 299 / 2, 30*200_000 + 270*10
+	env.AssertRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprint(300, scoreSum, totalSize))
 }
 
-// walkedOnCluster: one walk through the primaries finds the keys of all mappings.
-func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	ms := flushtest.PlayerKeysOfEachType()
-	for i := range ms {
-		ms[i].Scan = time.Hour
+// walkedOnCluster checks that one walk through the primaries finds the keys of all mappings.
+func walkedOnCluster(t *testing.T, cluster *flushtest.Cluster) {
+	mappings := flushtest.PlayerKeysOfEachType()
+	for i := range mappings {
+		mappings[i].Scan = time.Hour
 	}
-	env := flushtest.NewEnv(t, c.Client, ms...)
+	env := flushtest.NewEnv(t, cluster.Client, mappings...)
 	for i := range 100 {
 		env.Do("HSET", fmt.Sprintf("player:%d:hash", i), "name", "n")
 	}
-	scans := func(table string) int {
-		n := 0
-		count := func(sign int) {
-			for _, node := range c.Nodes {
-				n += sign * callsOf(t, flushtest.NewClient(t, node.Addr()), "scan")
-			}
+	totalScans := func() (total int) {
+		for _, node := range cluster.Nodes {
+			total += commandCalls(t, flushtest.NewClient(t, node.Addr()), "scan")
 		}
-		count(-1)
+		return total
+	}
+	scansToResync := func(table string) int {
+		before := totalScans()
 		found, err := env.NewEngine(env.Conn, nil).Resync(t.Context(), table, nil)
 		assert.NoError(t, err)
 		assert.Equal(t, found.Keys, 100)
-		count(1)
-		return n
+		return totalScans() - before
 	}
-	if one, all := scans("player_hash"), scans(""); all != one || one < len(c.Nodes) {
-		t.Errorf("%d times SCAN for %d mappings, and %d times for one", all, len(ms), one)
-	}
+
+	one := scansToResync("player_hash")
+	all := scansToResync("")
+
+	assert.GreaterOrEqual(t, one, len(cluster.Nodes))
+	assert.Equal(t, all, one, "more mappings must not need more SCAN commands")
 }
 
 // checkedByClient checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
 // https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
-func checkedByClient(t *testing.T, c *flushtest.Cluster) {
-	env := flushtest.NewEnv(t, c.Client)
+func checkedByClient(t *testing.T, cluster *flushtest.Cluster) {
+	env := flushtest.NewEnv(t, cluster.Client)
 	conn := flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func(keys []string) error {
 		if slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != script.Slot(keys[0]) }) {
 			panic("multi key command with different key slots are not allowed")
 		}
 		return nil
 	}}
-	if _, err := env.NewEngine(conn, nil).Status(t.Context()); !errors.Is(err, flush.ErrCluster) {
-		t.Errorf("%v; want ErrCluster", err)
-	}
+
+	_, err := env.NewEngine(conn, nil).Status(t.Context())
+	assert.ErrorIs(t, err, flush.ErrCluster)
+
 	p, err := flush.NewProducer(conn, "", flushtest.JobName)
 	require.NoError(t, err)
 	assert.ErrorIs(t, p.Delete(t.Context(), "player:7"), flush.ErrCluster)
 	assert.NoError(t, p.Delete(t.Context(), flushtest.TaggedPrefix+"7"))
 }
 
-func shapesOnCluster(t *testing.T, c *flushtest.Cluster) {
-	env := flushtest.NewEnv(t, c.Client, flushtest.Carts(), flushtest.Forms())
+func shapesOnCluster(t *testing.T, cluster *flushtest.Cluster) {
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.Carts(), flushtest.Forms())
 	for id := range 20 {
 		env.Do("HSET", fmt.Sprint("cart:", id), "hat", 1, "cap", 2)
 		env.Do("HSET", fmt.Sprint("form:", id), "size", id)
 	}
-	s := env.NewSession()
-	env.PassUntilIdle(s)
+	session := env.NewSession()
+	env.PassUntilIdle(session)
+
 	for id := range 10 {
 		env.Do("HDEL", fmt.Sprint("cart:", id), "hat")
 	}
 	env.Do("DEL", "cart:19")
-	env.PassUntilIdle(s)
+	env.PassUntilIdle(session)
+
 	env.AssertRows("SELECT count(*) FROM cart", "28")
 	env.AssertRows(`SELECT count(*) FROM form WHERE answers = '{"size":"' || id || '"}'`, "20")
 	env.AssertNoDifference()
@@ -291,15 +309,17 @@ func (c roundTripCounter) Pipeline(ctx context.Context, commands []lockkeeper.Co
 	return c.NoDeadlineConn.Pipeline(ctx, commands)
 }
 
-// pipelinedOnCluster: keys in all slots cost few round trips, also if they lack a field, or have another type.
-func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
+// pipelinedOnCluster checks that keys in all slots need few round trips, even with a missing field or the wrong type.
+func pipelinedOnCluster(t *testing.T, cluster *flushtest.Cluster) {
 	const keys = 3000
-	env := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.FollowedPlayers(nil))
 	conn := roundTripCounter{env.Conn, new(atomic.Int64)}
-	s := env.Begin(env.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
-	for _, points := range []int{1, 2} {                                              // the first round loads the scripts, and writes the witnesses
+	// On a busy machine, the worker would choose smaller batches.
+	session := env.Begin(env.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 }))
+
+	for _, points := range []int{1, 2} { // the first round loads the scripts and writes the canary keys
 		conn.trips.Store(0)
-		_, err := c.Client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+		_, err := cluster.Client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
 			for id := range keys {
 				p.HSet(t.Context(), fmt.Sprint("player:", id), "points", points)
 			}
@@ -307,45 +327,48 @@ func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			return nil
 		})
 		require.NoError(t, err)
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		env.AssertRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
 	}
+
 	env.AssertParked("player:-1", "the key is a string")
-	if trips := conn.trips.Load(); trips > keys/15 {
-		t.Errorf("a scan and a flush of %d keys took %d round trips", keys, trips)
-	}
+	assert.LessOrEqual(t, conn.trips.Load(), keys/15, "round trips for a scan and a flush")
 }
 
 // A cluster of one node refuses keys of several slots, as a proxy with the Enterprise policy does.
-func TestOneAddressWithSlots(t *testing.T) {
-	testcost.Long(t, "the other tests that write a witness to each slot")
+func TestJobRunsOnSingleEndpointThatEnforcesSlots(t *testing.T) {
+	testcost.Long(t, "the other tests that write a canary key to each slot")
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.StartCluster(t, 1, 0)[0].Addr()), flushtest.ScannedPlayers())
+	node := redistest.StartCluster(t, 1, 0)[0]
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, node.Addr()), flushtest.ScannedPlayers())
 	for i := range 10 {
 		env.Do("HSET", fmt.Sprint("player:", i), "name", "Ann")
 	}
-	s := env.NewSession()
-	env.ScanAndPass(s)
+	session := env.NewSession()
+	env.ScanAndPass(session)
 	env.AssertRows("SELECT count(*) FROM player", "10")
 
 	// The script intake gets an error when it asks whether these keys exist.
 	env.Do("DEL", "player:1")
 	env.Do("SADD", env.Keys().Deleted, "player:1", "player:2")
-	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	env.AssertStats(env.RunPassWith(session), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 	env.AssertRows("SELECT id FROM player WHERE id IN (1, 2)", "2")
 }
 
-// A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
-func TestJobOnShards(t *testing.T) {
+// A worker would treat the keys on other shards as deleted. Keys with the job's hash tag are all on one shard.
+func TestShardedRedisRequiresHashTag(t *testing.T) {
 	t.Parallel()
 	a, b := redistest.Start(t), redistest.Start(t)
-	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
+	ring := redis.NewRing(&redis.RingOptions{
+		Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Timeout,
+		DialTimeout: flushtest.Timeout,
+	})
 	defer ring.Close()
 	env := flushtest.NewEnv(t, ring, flushtest.TaggedPlayers())
 	env.SetMarked(flushtest.TaggedPrefix+"1", "name", "n", "points", "1")
 	env.AssertStats(env.RunPassWith(env.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
 
-	wantRefused := func(t *testing.T, conn lockkeeper.Conn) {
+	assertRejected := func(t *testing.T, conn lockkeeper.Conn) {
 		a.Do(t, "FLUSHALL")
 		b.Do(t, "FLUSHALL")
 		env := flushtest.NewEnv(t, ring)
@@ -355,11 +378,12 @@ func TestJobOnShards(t *testing.T) {
 		require.ErrorIs(t, err, flush.ErrCluster)
 		assert.Contains(t, err.Error(), "several servers")
 	}
-	wantRefused(t, goredisconn.New(ring))
+
+	assertRejected(t, goredisconn.New(ring))
 	t.Run("twemproxy", func(t *testing.T) {
 		conn := redistest.NewConn(redistest.StartTwemproxy(t, true, a, b))
 		defer conn.Close()
-		wantRefused(t, conn)
+		assertRejected(t, conn)
 	})
 }
 

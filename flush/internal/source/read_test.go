@@ -2,7 +2,6 @@ package source_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -24,8 +23,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// A meter is a Conn that measures scripts, because Redis answers no other client while one runs. It
-// is no lockkeeper.Commander.
+// A meter is a Conn that measures scripts, because they block Redis. It doesn't implement lockkeeper.Commander.
 type meter struct {
 	lockkeeper.Conn
 	t     *testing.T
@@ -53,10 +51,10 @@ func (m *meter) measure(run func() (any, error)) (any, error) {
 	return reply, err
 }
 
-func (m *meter) readsSoFar() int { return callsOf(m.t, m.rdb, "smembers|lrange") }
+func (m *meter) readsSoFar() int { return commandCalls(m.t, m.rdb, "smembers|lrange") }
 
-// callsOf returns how often a server has run the commands, also in scripts.
-func callsOf(t *testing.T, rdb *redis.Client, commands string) int {
+// commandCalls returns how often a server has run the commands, also in scripts.
+func commandCalls(t *testing.T, rdb *redis.Client, commands string) int {
 	t.Helper()
 	stats, err := rdb.Info(t.Context(), "commandstats").Result()
 	require.NoError(t, err)
@@ -75,19 +73,18 @@ func (m commandMeter) Command(ctx context.Context, name, key string, args ...str
 	return m.Conn.(lockkeeper.Commander).Command(ctx, name, key, args...)
 }
 
-// TestLargeValues: a script reads at most one large value, and none if the Conn can read it with a
-// command. Both ways find the same values.
-func TestLargeValues(t *testing.T) {
+// It reads none if the Conn can use a plain command instead. Both methods must find the same values.
+func TestScriptReadsAtMostOneLargeValue(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const elements, size = 1500, 200 << 10
-	ms := flushtest.AllSources()
-	for i := range ms {
-		if ms[i].Limit > 0 {
-			ms[i].Limit = elements
+	mappings := flushtest.AllSources()
+	for i := range mappings {
+		if mappings[i].Limit > 0 {
+			mappings[i].Limit = elements
 		}
 	}
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ms...)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
 	long, pad := strings.Repeat("x", size), strings.Repeat("-", 100)
 	keys := []string{"player:", "greeting:", "document:", "tags:", "queue:", "board:", "events:"}
 	env.DoInTransaction(func(p redis.Pipeliner) {
@@ -120,6 +117,7 @@ func TestLargeValues(t *testing.T) {
 			assert.Equal(t, r.Changed, changed, table)
 		}
 	}
+
 	scan(scripts, 3)
 	scan(commands, 0)
 	env.PassUntilFlushed(env.Begin(env.NewEngine(commands, nil)))
@@ -127,32 +125,33 @@ func TestLargeValues(t *testing.T) {
 		found, err := env.NewEngine(conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 		require.NoError(t, err)
 		for _, v := range found {
-			assert.Equal(t, v.Same, v.Keys)
-			assert.LessOrEqual(t, v.Keys+v.Orphans, 3)
+			assert.Equal(t, v.Same, v.Keys, v.Table)
+			assert.LessOrEqual(t, v.Keys+v.Orphans, 3, v.Table)
 		}
 	}
-	if scripts.reads != 1 || commands.reads != 0 {
-		t.Errorf("scripts have read up to %d large values, and %d on a Conn with commands; want 1 and 0", scripts.reads, commands.reads)
-	}
-	if most := size + 352<<10; scripts.bytes > most || commands.bytes > most {
-		t.Errorf("replies of scripts have up to %d and %d bytes; want at most %d", scripts.bytes, commands.bytes, most)
-	}
+
+	const maxReplyBytes = size + 352<<10
+	assert.Equal(t, scripts.reads, 1)
+	assert.Equal(t, commands.reads, 0)
+	assert.LessOrEqual(t, scripts.bytes, maxReplyBytes)
+	assert.LessOrEqual(t, commands.bytes, maxReplyBytes)
 }
 
-func TestRefusedReadIsNoAnswer(t *testing.T) {
+func TestDeniedReadLeavesKeyDirty(t *testing.T) {
 	redistest.SkipOnRedis6(t, "ACL selectors")
 	t.Parallel()
-	env, s := flushtest.NewEnvWithOnePlayer(t)
+	env, session := flushtest.NewEnvWithOnePlayer(t)
 	env.Do("SADD", env.Keys().Changed, "player:2")
 	env.Do("ACL", "SETUSER", "default", "-hmget", "(+hmget ~lockkeeper:*)")
-	if stats, err := s.Pass(t.Context()); err == nil {
-		t.Errorf("the pass did %+v, want an error", stats)
-	}
+
+	stats, err := session.Pass(t.Context())
+
+	assert.Error(t, err, stats)
 	env.AssertDirtyAndParked(1, 0)
 }
 
 // The script joins the values of a hash with a separator, which a value can have too.
-func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
+func TestHashValuesMayContainScriptSeparator(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Columns[0].Type = flush.Bytes
@@ -160,31 +159,35 @@ func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
 	for id, name := range []string{"\xfe", "\x1e\xfe\x1f\xc0", "a\xfe\x1f\xc0\x1e1"} {
 		env.SetMarked(fmt.Sprint("player:", id), "name", name, "points", "7")
 	}
+
 	env.RunPass()
+
 	env.AssertRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
 }
 
-func TestReaderStopsAtItsBytesButReadsOneValue(t *testing.T) {
+func TestReaderStopsAtByteLimitButReadsOneValue(t *testing.T) {
 	t.Parallel()
 	rdb := flushtest.StartRedis(t)
 	large := strings.Repeat("x", 1<<20)
-	if err := errors.Join(rdb.MSet(t.Context(), "large", large, "small", "a").Err(), rdb.SAdd(t.Context(), "set", "a").Err()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, rdb.MSet(t.Context(), "large", large, "small", "a").Err())
+	require.NoError(t, rdb.SAdd(t.Context(), "set", "a").Err())
+	conn := flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}
 	shape, _ := rows.ShapeOf(rows.String)
 	reader := &source.Reader{
-		Redis:  source.NewRedis(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, source.Job{OwnKey: "own", OutsideKey: "small"}),
+		Redis:  source.NewRedis(conn, source.Job{OwnKey: "own", OutsideKey: "small"}),
 		Mapper: &rows.Mapper{Layout: rows.Layout{Shape: shape}},
 	}
 
-	values, err := reader.ReadValues(t.Context(), []string{"large", "small"}, 1000)
-	if err != nil || len(values) != 1 || values[0].Texts[0] != large {
-		t.Errorf("got %d values, %v; want only the large one, whole", len(values), err)
-	}
-	values, err = reader.ReadValues(t.Context(), []string{"missing", "set", "small"}, 1000)
+	const maxBytes = 1000
+	values, err := reader.ReadValues(t.Context(), []string{"large", "small"}, maxBytes)
+	require.NoError(t, err)
+	require.Equal(t, len(values), 1)
+	assert.True(t, values[0].Texts[0] == large, "the large value must be read in full")
+
+	values, err = reader.ReadValues(t.Context(), []string{"missing", "set", "small"}, maxBytes)
 	require.NoError(t, err)
 	require.Len(t, values, 3)
-	assert.False(t, values[0].Exists())
+	assert.False(t, values[0].Exists(), "a missing key has no value")
 	assert.Equal(t, values[1].Type, rows.Set)
 	assert.Equal(t, values[2].Texts[0], "a")
 }
