@@ -9,23 +9,23 @@ import (
 
 func TestWorkerNeitherReplacesNorEndsAnOperatorsPause(t *testing.T) {
 	l := newLedger(t)
-	wantReason := func(want string) ledger.Control {
+	requireReason := func(want string) ledger.Control {
 		t.Helper()
 		control, err := l.ReadControl(t.Context())
-		got := control.Pauses()["player"].Reason
 		require.NoError(t, err)
-		require.Equal(t, got, want)
+		require.Equal(t, control.Pauses()["player"].Reason, want)
 		return control
 	}
-	automatic := ledger.Pause{Reason: "no table", Auto: true}
-	l.must(l.Pause(t.Context(), "player", automatic))
-	seenByWorker := wantReason("no table")
 
-	l.must(l.Pause(t.Context(), "player", ledger.Pause{Reason: "a migration"}))
-	l.must(l.EndAutoPause(t.Context(), seenByWorker, "player"))
-	wantReason("a migration")
-	l.must(l.Pause(t.Context(), "player", automatic))
-	wantReason("a migration")
-	l.must(l.ResumeMapping(t.Context(), "player"))
-	wantReason("")
+	automatic := ledger.Pause{Reason: "no table", Auto: true}
+	require.NoError(t, l.Pause(t.Context(), "player", automatic))
+	seenByWorker := requireReason("no table")
+
+	require.NoError(t, l.Pause(t.Context(), "player", ledger.Pause{Reason: "a migration"}))
+	require.NoError(t, l.EndAutoPause(t.Context(), seenByWorker, "player"))
+	requireReason("a migration")
+	require.NoError(t, l.Pause(t.Context(), "player", automatic))
+	requireReason("a migration")
+	require.NoError(t, l.ResumeMapping(t.Context(), "player"))
+	requireReason("")
 }

@@ -32,33 +32,29 @@ func newLedger(t *testing.T) *testLedger {
 		Digests: func(table string) string { return "digests:" + table },
 		Held:    func(table string) string { return "held:" + table },
 	}
-	redis := source.NewRedis(redistest.NoDeadlineConn{Conn: conn}, source.Job{Name: "players", OwnKey: keys.Dirty, OutsideKey: "player:1"})
+	job := source.Job{Name: "players", OwnKey: keys.Dirty, OutsideKey: "player:1"}
+	redis := source.NewRedis(redistest.NoDeadlineConn{Conn: conn}, job)
 	l := &testLedger{Ledger: ledger.New(redis, keys, []string{"player"}), t: t, server: server, keys: keys}
 	_, err := l.InstallEpoch(t.Context(), firstEpoch)
-	l.must(err)
+	require.NoError(t, err)
 	return l
 }
 
-func (l *testLedger) must(err error) {
-	l.t.Helper()
-	require.NoError(l.t, err)
-}
-
-// change writes to keys and marks them, one after the other, with the script of applications.
+// change writes to keys and marks them, one after the other, with the script that applications use.
 func (l *testLedger) change(keys ...string) {
 	l.t.Helper()
 	markScript, err := os.ReadFile("../../lua/mark.lua")
-	l.must(err)
+	require.NoError(l.t, err)
 	for _, key := range keys {
 		l.server.Do(l.t, "EVAL", string(markScript), "4", key, l.keys.Dirty, l.keys.Versions, l.keys.Clock, "U", "INCR")
 	}
 }
 
-// wantPage compares the keys of the next page of marks, and returns the page.
-func (l *testLedger) wantPage(keys ...string) *ledger.Page {
+// requirePage checks the keys of the next page of marks, and returns the page.
+func (l *testLedger) requirePage(keys ...string) *ledger.Page {
 	l.t.Helper()
 	page, err := l.NextPage(l.t.Context(), 0, 100)
-	l.must(err)
+	require.NoError(l.t, err)
 	require.SliceEqual(l.t, page.Keys(), keys)
 	return &page
 }

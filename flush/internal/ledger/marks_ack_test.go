@@ -12,7 +12,7 @@ import (
 func TestAckKeepsTheMarkOfAKeyThatHasChangedAgain(t *testing.T) {
 	l := newLedger(t)
 	l.change("a", "b", "c", "d")
-	page := l.wantPage("a", "b", "c", "d")
+	page := l.requirePage("a", "b", "c", "d")
 	ack := ledger.NewAck(page)
 	ack.RemoveMark(page.Marks[0])
 	ack.RemoveMark(page.Marks[1])
@@ -21,10 +21,10 @@ func TestAckKeepsTheMarkOfAKeyThatHasChangedAgain(t *testing.T) {
 	l.change("b", "d")
 
 	counts, err := l.Acknowledge(t.Context(), firstEpoch, &ack)
-	want := (ledger.AckCounts{Parked: 1, Changed: 2})
+
 	assert.NoError(t, err)
-	assert.Equal(t, counts, want)
-	l.wantPage("b", "d")
+	assert.Equal(t, counts, ledger.AckCounts{Parked: 1, Changed: 2})
+	l.requirePage("b", "d")
 	parked, err := l.GetParked(t.Context(), page.Keys())
 	require.NoError(t, err)
 	require.Len(t, parked, 1)
@@ -36,11 +36,12 @@ func TestOnlyTheLatestEpochAcknowledges(t *testing.T) {
 	const laterEpoch = 10
 	l := newLedger(t)
 	l.change("a")
-	page := l.wantPage("a")
+	page := l.requirePage("a")
 	ack := ledger.NewAck(page)
 	ack.RemoveMark(page.Marks[0])
+
 	_, err := l.InstallEpoch(t.Context(), laterEpoch)
-	l.must(err)
+	require.NoError(t, err)
 	for _, epoch := range []int64{laterEpoch - 1, laterEpoch} {
 		current, err := l.InstallEpoch(t.Context(), epoch)
 		assert.NoError(t, err, epoch)
@@ -50,8 +51,9 @@ func TestOnlyTheLatestEpochAcknowledges(t *testing.T) {
 	if _, err := l.Acknowledge(t.Context(), firstEpoch, &ack); !errors.As(err, new(*ledger.EpochError)) {
 		t.Errorf("the former worker got %v, want an EpochError", err)
 	}
-	l.wantPage("a")
+	l.requirePage("a")
+
 	_, err = l.Acknowledge(t.Context(), laterEpoch, &ack)
-	l.must(err)
-	l.wantPage()
+	require.NoError(t, err)
+	l.requirePage()
 }

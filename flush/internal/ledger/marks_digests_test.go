@@ -5,26 +5,26 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // An acknowledgment stores the digest and removes the mark in separate requests, so a scan can run between them.
 func TestScanDuringAnAckKeepsTheDigest(t *testing.T) {
 	l := newLedger(t)
 	l.change("a")
-	page := l.wantPage("a")
+	page := l.requirePage("a")
 	digests := []ledger.Digest{{Key: "a", Sum: "abc", Version: page.Marks[0].Version}}
 
-	l.must(l.RecordWritten(t.Context(), firstEpoch, "player", digests))
+	require.NoError(t, l.RecordWritten(t.Context(), firstEpoch, "player", digests))
 	_, err := l.RecordScanned(t.Context(), "player", digests)
-	l.must(err)
+	require.NoError(t, err)
 	ack := ledger.NewAck(page)
 	ack.RemoveMark(page.Marks[0])
 	_, err = l.Acknowledge(t.Context(), firstEpoch, &ack)
-	l.must(err)
+	require.NoError(t, err)
 
-	l.wantPage()
+	l.requirePage()
 	got, err := l.ReadDigests(t.Context(), "player", []string{"a"})
-	want := []string{"abc"}
 	assert.NoError(t, err)
-	assert.SliceEqual(t, got, want)
+	assert.SliceEqual(t, got, []string{"abc"})
 }

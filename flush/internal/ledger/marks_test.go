@@ -2,19 +2,24 @@ package ledger_test
 
 import (
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// The application can delete or create a key between the look of a scan and its mark.
+// The application can delete or create a key after a scan has checked it, but before the scan marks it.
 func TestMarkAgreesWithTheExistenceOfItsKey(t *testing.T) {
 	l := newLedger(t)
 	l.server.Do(t, "SET", "existing", "1")
 	keys := []string{"existing", "missing"}
+
 	_, err := l.MarkChanged(t.Context(), keys)
-	l.must(err)
-	l.wantPage("existing")
+	require.NoError(t, err)
+	l.requirePage("existing")
+
 	_, err = l.MarkDeleted(t.Context(), "player", keys)
-	l.must(err)
-	if marks := l.wantPage(keys...).Marks; marks[0].IsDelete() || !marks[1].IsDelete() {
-		t.Errorf("got %+v, want a delete only for the missing key", marks)
-	}
+	require.NoError(t, err)
+	marks := l.requirePage(keys...).Marks
+	assert.False(t, marks[0].IsDelete(), "the existing key")
+	assert.True(t, marks[1].IsDelete(), "the missing key")
 }

@@ -111,26 +111,56 @@ func TestScriptsCompareNumbersByValue(t *testing.T) {
 // stale value in place of the question mark, and then the current one.
 func TestStaleRequestsChangeNothing(t *testing.T) {
 	server := redistest.Start(t)
-	do := func(command string) string { return fmt.Sprint(server.Do(t, strings.Fields(command)...)) }
-	for _, tt := range []struct{ script, request, stale, current, read string }{
-		{"advance", "3 epoch cursors control ? 1 k 5-0 6-0", "1", "2", "HGETALL cursors"},
-		{"advance", "3 epoch cursors control 2 1 k ? 6-0", "4-0", "5-0", "HGETALL cursors"},
-		{"written", "5 dirty versions clock digests epoch ? k 7U gone", "1", "2", "HGETALL digests"},
-		{"written", "5 dirty versions clock digests epoch 2 k ? gone", "6U", "7U", "HGETALL digests"},
-		{"put_marks_aside", "4 epoch dirty versions held ? k 7U 0", "1", "2", "ZCARD dirty"},
-		{"put_marks_aside", "4 epoch dirty versions held 2 k ? 0", "6U", "7U", "ZCARD dirty"},
-		{"take", "2 parcels k ? next string 10 1000", "older", "newest", "EXISTS k"},
+	for name, tt := range map[string]struct{ script, request, stale, current, read string }{
+		"advance checks the epoch": {
+			script: "advance", request: "3 epoch cursors control ? 1 k 5-0 6-0",
+			stale: "1", current: "2", read: "HGETALL cursors",
+		},
+		"advance checks the cursor": {
+			script: "advance", request: "3 epoch cursors control 2 1 k ? 6-0",
+			stale: "4-0", current: "5-0", read: "HGETALL cursors",
+		},
+		"written checks the epoch": {
+			script: "written", request: "5 dirty versions clock digests epoch ? k 7U gone",
+			stale: "1", current: "2", read: "HGETALL digests",
+		},
+		"written checks the version": {
+			script: "written", request: "5 dirty versions clock digests epoch 2 k ? gone",
+			stale: "6U", current: "7U", read: "HGETALL digests",
+		},
+		"put_marks_aside checks the epoch": {
+			script: "put_marks_aside", request: "4 epoch dirty versions held ? k 7U 0",
+			stale: "1", current: "2", read: "ZCARD dirty",
+		},
+		"put_marks_aside checks the version": {
+			script: "put_marks_aside", request: "4 epoch dirty versions held 2 k ? 0",
+			stale: "6U", current: "7U", read: "ZCARD dirty",
+		},
+		"take checks the newest batch": {
+			script: "take", request: "2 parcels k ? next string 10 1000",
+			stale: "older", current: "newest", read: "EXISTS k",
+		},
 	} {
-		for _, command := range []string{"FLUSHDB", "MSET epoch 2 k 1", "ZADD dirty 1 k", "HSET versions k 7U", "HSET cursors k 5-0", "HSET digests k abc"} {
-			do(command)
-		}
-		server.Do(t, "HSET", "parcels", "ids", "older newest")
-		before := do(tt.read)
-		for _, value := range []string{tt.stale, tt.current} {
-			args := strings.Fields(strings.Replace(tt.request, "?", value, 1))
-			server.Do(t, append([]string{"EVAL", loadScript(tt.script).Source()}, args...)...)
-			changed, want := do(tt.read) != before, value == tt.current
-			assert.Equal(t, changed, want, tt.script, args)
-		}
+		t.Run(name, func(t *testing.T) {
+			do := func(command string) string { return fmt.Sprint(server.Do(t, strings.Fields(command)...)) }
+			send := func(value string) {
+				args := strings.Fields(strings.Replace(tt.request, "?", value, 1))
+				server.Do(t, append([]string{"EVAL", loadScript(tt.script).Source()}, args...)...)
+			}
+			do("FLUSHDB")
+			do("MSET epoch 2 k 1")
+			do("ZADD dirty 1 k")
+			do("HSET versions k 7U")
+			do("HSET cursors k 5-0")
+			do("HSET digests k abc")
+			server.Do(t, "HSET", "parcels", "ids", "older newest")
+			before := do(tt.read)
+
+			send(tt.stale)
+			assert.Equal(t, do(tt.read), before, "the stale request must change nothing")
+
+			send(tt.current)
+			assert.NotEqual(t, do(tt.read), before, "the current request must take effect")
+		})
 	}
 }
