@@ -25,7 +25,7 @@
 //
 //	Event             Evidence                  Stored field          Verdict           Test
 //	----------------  ------------------------  --------------------  ----------------  ---------------------------------------
-//	Redis is emptied  There is a claim, but     control.database,     HaltJob (1)       TestRedisLostEverything
+//	Redis is emptied  There is a claim, but     control.database,     HaltJob (1)       TestEmptiedRedisHaltsJobUntilAccepted
 //	                  Redis names no database   the claim
 //
 //	One primary is    A canary key is missing   control.witnesses,    HaltJob (1)       TestKeysOnCluster
@@ -34,10 +34,10 @@
 //	FLUSHDB,          Same run_id, but new      Checkpoint.Server,    Report (2)        TestFlushDBDoesNotHaltAJobThatOnlyTakes
 //	take-only job     FLUSHDB statistics        control.flushes
 //
-//	Empty restart,    New run_id, and no data   Checkpoint.Server,    Report (2)        TestEmptyRestartOfAJobThatOnlyTakes
+//	Empty restart,    New run_id, and no data   Checkpoint.Server,    Report (2)        TestRestartHaltsTakeOnlyJobUnlessRedisStartsEmpty
 //	take-only job     was loaded                the claim
 //
-//	The job's keys    INFO shows evictions,     control.flushes       GoOn (3)          TestEvictedControl
+//	The job's keys    INFO shows evictions,     control.flushes       GoOn (3)          TestEvictedControlHashHaltsJobUnlessLossIsRuledOut
 //	are evicted       and no new FLUSHDB
 //
 //	Redis fails over  A promoted replica is     control.position,     Report (4)        TestFailoverIsReported
@@ -46,13 +46,13 @@
 //	Redis loses       It started from its AOF,  control.position,     Report (4)        TestPowerCutIsReported
 //	power             slightly behind           Checkpoint.Position
 //
-//	Redis loads an    Its position is behind    control.position,     HaltJob (1, 5)    TestSnapshotTurnsNoRowBack
+//	Redis loads an    Its position is behind    control.position,     HaltJob (1, 5)    TestRestoredSnapshotHaltsJobBeforeRevertingRows
 //	old snapshot      for any other reason      Checkpoint.Position
 //
-//	One primary       Its anchor is behind      control.anchor:SLOT,  HaltJob (1, 5)    TestRollbackOfOnePrimary
+//	One primary       Its anchor is behind      control.anchor:SLOT,  HaltJob (1, 5)    TestRollbackOfOnePrimaryHaltsJobUntilLoad
 //	loads one                                   the anchor
 //
-//	Written entries   A staging log is behind   staging log,          HaltTakes (6)     TestLoadAfterASnapshotDoublesNoEntry
+//	Written entries   A staging log is behind   staging log,          HaltTakes (6)     TestLoadAfterRestoredSnapshotDuplicatesNoEntry
 //	are back          the database              lockkeeper_taken
 //
 //	Database loses    Its commit number is      control.commit,       Report (7)        TestRestoredDatabaseGetsAllKeysAgain
@@ -64,13 +64,13 @@
 //	The same, in a    A promoted replica lacks  as above, and         Report            TestFailoverOfTheDatabaseIsReported
 //	failover          at most 60 s of activity  control.locations
 //
-//	Wrong database    Different identity        control.database,     ErrOtherDatabase  TestOtherDatabase
+//	Wrong database    Different identity        control.database,     ErrOtherDatabase  TestOtherDatabaseIsRejectedUnlessAdopted
 //	                                            the identity row      (8)
 //
 //	Copy of the       Same identity at an       control.locations     ErrOtherDatabase  TestCopyIsNotTheJobsDatabase
 //	database          unrelated location                              (8)
 //
-//	A standby uses a  The active worker's       control.challenge,    ErrOtherDatabase  TestStandbyProvesItsDatabase
+//	A standby uses a  The active worker's       control.challenge,    ErrOtherDatabase  TestStandbyDetectsCopyOfDatabase
 //	copy              answer doesn't arrive     Checkpoint.Proof      (8)
 //
 //	Own tables are    Known location; missing   control.locations,    DroppedError      TestDroppedTablesAreNamed
