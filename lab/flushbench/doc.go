@@ -39,7 +39,8 @@
 //
 // To compare with another release, build this program in a checkout of that release:
 //
-//	git worktree add ../old COMMIT && cp -r lab/flushbench lab/rig ../old/lab
+//	git worktree add ../old COMMIT && cp -r lab/flushbench ../old/lab && cp lab/rig/child.go ../old/lab/rig
+//	perl -pi -e 's,internal/test/,internal/,' ../old/lab/{flushbench,rig}/*.go  # only for 0.8 and earlier
 //	go build -C ../old/lab -o ../flushbench ./flushbench
 //	make bench-flush ARGS='-only orphans -baseline ../old/flushbench'
 //
