@@ -118,13 +118,16 @@ DRIVERS := /adapters|/internal/store$$
 test-plain-drivers:
 	@$(call gotest,.) $$($(ALL_PACKAGES) | grep -E '$(DRIVERS)')
 
+# These tests are slow, and their results don't depend on a server's version.
+SIMULATIONS := ^Test(Simulation|Fleet$$|NoLocalTimeTwice|TickRunsOnceIfZoneDatabasesDiffer)
+
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
 # simulations and miniredis use no server, and SQLite stands for all databases.
 test-plain-redis test-plain-valkey: NEWEST = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/lockkeeper-tests/$*/bin/$*-server
 test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
-	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule/... \
+	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule{,/internal/jobstore} \
 		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
@@ -149,7 +152,7 @@ test-versions-oldest test-versions-newest: deps
 	postgres=$$(scripts/deps.sh --server postgresql $(POSTGRES_VERSION)) && \
 	mysql=$$(scripts/deps.sh --server mysql $(MYSQL_VERSION)) && \
 	export LOCKKEEPER_REDIS_SERVER="$$redis/redis-server" LOCKKEEPER_POSTGRES_BIN="$$postgres" LOCKKEEPER_MYSQLD="$$mysql/mysqld" && \
-	$(call gotest,.) -short -skip '^TestSimulation|./^(MariaDB|miniredis)' $(PACKAGES)
+	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(MariaDB|miniredis)' $(PACKAGES)
 
 test-race-lab:
 	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
