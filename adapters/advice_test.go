@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,51 +17,76 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// If a client's timeouts are too long, the log names the setting to change. If they are right, it says nothing.
-// If a client for one server has the address of a Sentinel, the error names the right client.
-func TestSentinelAdvice(t *testing.T) {
+// logOfNew returns what lockkeeper.New logs.
+func logOfNew(t *testing.T, conn lockkeeper.Conn, cfg lockkeeper.Config) string {
+	t.Helper()
+	var log bytes.Buffer
+	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	_, err := lockkeeper.New(conn, cfg)
+	require.NoError(t, err)
+	return log.String()
+}
+
+func TestSentinelAdviceNamesTheSettingToChange(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	for _, test := range []struct {
-		name string
-		conn lockkeeper.Conn
-		want string // "" if the timeouts are right
+	serverAddr := s.Servers[0].Addr()
+
+	for name, tt := range map[string]struct {
+		conn       lockkeeper.Conn
+		wantAdvice string // "" if the timeouts are short enough
 	}{
-		{"go-redis, defaults", goRedis(t, redis.NewFailoverClient(&redis.FailoverOptions{
-			MasterName: s.Name, SentinelAddrs: s.Addrs(),
-		})), "ReadTimeout"},
-		{"go-redis, without a timeout", goRedis(t, redis.NewFailoverClient(&redis.FailoverOptions{
-			MasterName: s.Name, SentinelAddrs: s.Addrs(), DialTimeout: time.Second, ReadTimeout: -1,
-		})), "ReadTimeout"},
-		{"rueidis, defaults", newRueidis(t, rueidis.ClientOption{
-			InitAddress: s.Addrs(), Sentinel: rueidis.SentinelOption{MasterSet: s.Name},
-		}), "ForSentinel"},
-		{"go-redis, as in the manual", adapters[0].sentinel(t, s.Name, s.Addrs()), ""},
-		{"rueidis, as in the manual", adapters[1].sentinel(t, s.Name, s.Addrs()), ""},
-		{"go-redis, one address", goredisconn.New(redis.NewClient(&redis.Options{Addr: s.Servers[0].Addr()})), ""},
+		"go-redis, defaults": {
+			conn: newGoRedis(t, redis.NewFailoverClient(&redis.FailoverOptions{
+				MasterName: s.Name, SentinelAddrs: s.Addrs(),
+			})),
+			wantAdvice: "ReadTimeout",
+		},
+		"go-redis, without a timeout": {
+			conn: newGoRedis(t, redis.NewFailoverClient(&redis.FailoverOptions{
+				MasterName: s.Name, SentinelAddrs: s.Addrs(), DialTimeout: time.Second, ReadTimeout: -1,
+			})),
+			wantAdvice: "ReadTimeout",
+		},
+		"rueidis, defaults": {
+			conn: newRueidis(t, rueidis.ClientOption{
+				InitAddress: s.Addrs(), Sentinel: rueidis.SentinelOption{MasterSet: s.Name},
+			}),
+			wantAdvice: "ForSentinel",
+		},
+		"go-redis, as in the manual": {conn: adapters[0].sentinel(t, s.Name, s.Addrs())},
+		"rueidis, as in the manual":  {conn: adapters[1].sentinel(t, s.Name, s.Addrs())},
+		"go-redis, one address":      {conn: adapters[0].single(t, serverAddr)},
 	} {
-		var log bytes.Buffer
-		cfg := lockkeeper.Config{Sentinel: &lockkeeper.Sentinel{Name: s.Name, Addrs: s.Addrs()}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-		_, err := lockkeeper.New(test.conn, cfg)
-		require.NoError(t, err)
-		if got := log.String(); test.want == "" && got != "" || !strings.Contains(got, test.want) {
-			t.Errorf("%s: the log has %q, want %q", test.name, got, test.want)
-		}
-	}
-	for _, a := range adapters {
-		for conn, want := range map[lockkeeper.Conn]bool{a.sentinel(t, s.Name, s.Addrs()): true, a.single(t, s.Servers[0].Addr()): false} {
-			var log bytes.Buffer
-			_, err := lockkeeper.New(conn, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-			require.NoError(t, err)
-			if got := strings.Contains(log.String(), "Config.Sentinel"); got != want {
-				t.Errorf("%s without Config.Sentinel: the log has %q, want a warning = %t", a.name, &log, want)
+		t.Run(name, func(t *testing.T) {
+			sentinel := &lockkeeper.Sentinel{Name: s.Name, Addrs: s.Addrs()}
+
+			log := logOfNew(t, tt.conn, lockkeeper.Config{Sentinel: sentinel})
+
+			if tt.wantAdvice == "" {
+				assert.Equal(t, log, "")
+			} else {
+				assert.Contains(t, log, tt.wantAdvice)
 			}
-		}
+		})
 	}
-	locks, err := lockkeeper.New(goRedis(t, redis.NewClient(&redis.Options{Addr: s.Sentinels[0].Addr()})), lockkeeper.Config{})
-	require.NoError(t, err)
-	_, err = locks.Mutex("report").Try(t.Context())
-	assert.ErrorContains(t, err, "redis.NewFailoverClient", "with the address of a Sentinel")
+
+	for _, a := range adapters {
+		t.Run(a.name+", without Config.Sentinel", func(t *testing.T) {
+			var cfg lockkeeper.Config
+			assert.Contains(t, logOfNew(t, a.sentinel(t, s.Name, s.Addrs()), cfg), "Config.Sentinel")
+			assert.NotContains(t, logOfNew(t, a.single(t, serverAddr), cfg), "Config.Sentinel")
+		})
+	}
+
+	t.Run("standalone client with the address of a Sentinel", func(t *testing.T) {
+		locks, err := lockkeeper.New(adapters[0].single(t, s.Sentinels[0].Addr()), lockkeeper.Config{})
+		require.NoError(t, err)
+
+		_, err = locks.Mutex("report").Try(t.Context())
+
+		assert.ErrorContains(t, err, "redis.NewFailoverClient")
+	})
 }
 
 // With RouteByLatency, redis.NewUniversalClient returns a ClusterClient from redis.NewFailoverClusterClient:
@@ -70,19 +94,21 @@ func TestSentinelAdvice(t *testing.T) {
 func TestUsesSentinelWithAClusterClient(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
+	routed := &redis.UniversalOptions{MasterName: s.Name, Addrs: s.Addrs(), RouteByLatency: true}
+	nodes := []string{s.Servers[0].Addr()}
 	noSlots := func(context.Context) ([]redis.ClusterSlot, error) { return nil, nil }
+
 	for name, tt := range map[string]struct {
 		client redis.UniversalClient
 		want   bool
 	}{
-		"Sentinel with replica routing": {
-			client: redis.NewUniversalClient(&redis.UniversalOptions{MasterName: s.Name, Addrs: s.Addrs(), RouteByLatency: true}),
-			want:   true,
-		},
-		"Redis Cluster":   {client: redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.Servers[0].Addr()}})},
+		"replica routing": {client: redis.NewUniversalClient(routed), want: true},
+		"Redis Cluster":   {client: redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes})},
 		"custom slot map": {client: redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: noSlots})},
 	} {
-		t.Cleanup(func() { _ = tt.client.Close() })
-		assert.Equal(t, goredisconn.New(tt.client).UsesSentinel(), tt.want, name)
+		t.Run(name, func(t *testing.T) {
+			defer tt.client.Close()
+			assert.Equal(t, goredisconn.New(tt.client).UsesSentinel(), tt.want)
+		})
 	}
 }

@@ -27,8 +27,10 @@ func forEachName(prefix string, f func(name string)) {
 // assertBurstIsGranted acquires locks concurrently, and checks that each caller has received its own grant.
 func assertBurstIsGranted(t *testing.T, locks *lockkeeper.Client, prefix string) {
 	forEachName(prefix, func(name string) {
-		err := locks.Mutex(name, lockkeeper.WithMaxWait(limit)).Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) error {
-			value, err := locks.Conn().Eval(ctx, "return redis.call('GET', KEYS[1])", []string{locks.Prefix() + name}, nil)
+		lock := locks.Mutex(name, lockkeeper.WithMaxWait(hangTimeout))
+		keys := []string{locks.Prefix() + name}
+		err := lock.Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) error {
+			value, err := locks.Conn().Eval(ctx, "return redis.call('GET', KEYS[1])", keys, nil)
 			assert.Contains(t, fmt.Sprint(value), fmt.Sprintf("%s:%d:", lease.Owner(), lease.Fence()))
 			return err
 		})
@@ -37,7 +39,8 @@ func assertBurstIsGranted(t *testing.T, locks *lockkeeper.Client, prefix string)
 }
 
 func TestGrantsShareWaitOnACluster(t *testing.T) {
-	t.Parallel() // runs after the tests in bubbles, which would hang on the timers that it leaves in a global pool of go-redis
+	// Run after the synctest tests, which would hang on the timers that this test leaves in a global go-redis pool.
+	t.Parallel()
 	for _, a := range adapters {
 		t.Run(a.name, func(t *testing.T) {
 			t.Parallel()
@@ -76,7 +79,7 @@ func TestGrantsShareWaitOnACluster(t *testing.T) {
 					assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
 					return
 				}
-				_, err := locks.Mutex(name, lockkeeper.WithMaxWait(limit)).Acquire(t.Context())
+				_, err := locks.Mutex(name, lockkeeper.WithMaxWait(hangTimeout)).Acquire(t.Context())
 				assert.NoError(t, err)
 			})
 		})

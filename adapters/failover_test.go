@@ -1,4 +1,4 @@
-// Package adapters_test lets servers fail under the clients of all adapters at once.
+// Package adapters_test runs all adapters through the same server and network failures.
 package adapters_test
 
 import (
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// An adapter makes clients with the default options of its library, except for the timeouts that
+// An adapter creates clients with the default options of its library, except for the timeouts that
 // docs/operations/redis.md recommends for Sentinel.
 type adapter struct {
 	name     string
@@ -42,15 +42,15 @@ var adapters = []adapter{
 	{
 		name: "go-redis",
 		single: func(t *testing.T, addr string) lockkeeper.Conn {
-			return goRedis(t, redis.NewClient(&redis.Options{Addr: addr}))
+			return newGoRedis(t, redis.NewClient(&redis.Options{Addr: addr}))
 		},
 		sentinel: func(t *testing.T, name string, addrs []string) lockkeeper.Conn {
-			return goRedis(t, redis.NewFailoverClient(&redis.FailoverOptions{
+			return newGoRedis(t, redis.NewFailoverClient(&redis.FailoverOptions{
 				MasterName: name, SentinelAddrs: addrs, DialTimeout: 3 * time.Second, ReadTimeout: time.Second,
 			}))
 		},
 		cluster: func(t *testing.T, addrs []string) lockkeeper.Conn {
-			return goRedis(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs}))
+			return newGoRedis(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs}))
 		},
 	},
 	{
@@ -69,7 +69,7 @@ var adapters = []adapter{
 	},
 }
 
-func goRedis(t *testing.T, rdb redis.UniversalClient) lockkeeper.Conn {
+func newGoRedis(t *testing.T, rdb redis.UniversalClient) lockkeeper.Conn {
 	t.Cleanup(func() { _ = rdb.Close() })
 	return goredisconn.New(rdb)
 }
@@ -81,10 +81,11 @@ func newRueidis(t *testing.T, option rueidis.ClientOption) lockkeeper.Conn {
 	return rueidisconn.New(client)
 }
 
-// timed turns the tests into a measurement for an idle machine.
-var timed = flag.Bool("timed", false, "use the default TTL, and fail if a client needs longer for a failover than docs/operations/redis-failover.md says")
+// timed turns the tests into a measurement, which needs an idle host.
+var timed = flag.Bool("timed", false,
+	"use the default TTL, and fail if a failover takes longer than docs/operations/redis-failover.md says")
 
-// ttl returns the TTL of all locks. Without -timed it does not run out.
+// ttl returns the TTL of all locks. Without -timed, they never expire during a test.
 func ttl() time.Duration {
 	if *timed {
 		return lockkeeper.DefaultTTL
@@ -93,61 +94,64 @@ func ttl() time.Duration {
 }
 
 const (
-	firstLock = 5 * time.Second         // after a failure, with -timed
-	limit     = time.Minute             // ends calls that hang
-	tryLimit  = 2900 * time.Millisecond // Try asks no more after this time
+	maxRecoveryTime = 5 * time.Second         // from a failure to the first grant, with -timed
+	hangTimeout     = time.Minute             // ends calls that hang
+	tryTimeout      = 2900 * time.Millisecond // Try stops retrying after this time
 )
 
-// processes are three clients, as if in three processes, before and after a failure.
-type processes struct {
-	name   string
-	locks  [3]*lockkeeper.Client
-	held   *lockkeeper.Lease // of the first client, which keeps it
-	turn   *lockkeeper.Lease // of the first client; the others wait for it
-	served chan int          // the client that has it now
-	wait   sync.WaitGroup
-	before time.Duration // the duration of a hand-off
+// contenders are three clients that stand for three processes.
+type contenders struct {
+	name      string
+	locks     [3]*lockkeeper.Client
+	held      *lockkeeper.Lease // the first client keeps it throughout
+	contended *lockkeeper.Lease // the first client holds it, and the others wait for it
+	served    chan int          // the index of each waiter that acquires the contended lock, or -1 if one fails
+	waiters   sync.WaitGroup
+	baseline  time.Duration // the handoff latency before the failure
 }
 
-// tag brings all locks to one primary of a cluster.
-const tag = "{one slot}"
+// hashTag puts all locks on one primary of a cluster.
+const hashTag = "{one slot}"
 
-// start makes three clients, and leaves them with a held lock and a line of two.
-func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
+// startContenders returns when the first client holds two locks, and the other clients wait for one of them.
+func startContenders(t *testing.T, name string, open func() lockkeeper.Conn) *contenders {
 	t.Helper()
-	p := &processes{name: tag + name, served: make(chan int, 4)}
-	for i := range p.locks {
+	c := &contenders{name: hashTag + name, served: make(chan int, 4)}
+	for i := range c.locks {
 		var err error
-		p.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()})
+		c.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()})
 		require.NoError(t, err)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
-			_ = p.locks[i].Close(ctx) // the servers may have ended
+			_ = c.locks[i].Close(ctx) // the servers may be down
 		})
 	}
-	p.held, p.turn = acquire(t, p.locks[0], p.name+" held"), acquire(t, p.locks[0], p.name+" turn")
-	before, err := p.handOff(t.Context())
+
+	c.held = acquire(t, c.locks[0], c.name+" held")
+	c.contended = acquire(t, c.locks[0], c.name+" turn")
+	latency, err := c.measureHandoff(t.Context())
 	require.NoError(t, err)
-	p.before = before
-	for i, locks := range p.locks[1:] {
-		p.wait.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
+	c.baseline = latency
+
+	for i, locks := range c.locks[1:] {
+		c.waiters.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
 			defer cancel()
-			err := locks.Mutex(p.name+" turn").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
-				p.served <- i
+			err := locks.Mutex(c.name+" turn").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+				c.served <- i
 				return nil
 			})
-			if err != nil && !errors.Is(err, lockkeeper.ErrLost) { // a hand-off has a short TTL
-				p.served <- -1
+			if err != nil && !errors.Is(err, lockkeeper.ErrLost) { // a handoff has a short TTL
+				c.served <- -1
 			}
 		})
-		redistest.WaitFor(t, "it waits", func() bool {
-			queue, err := p.locks[0].Queue(t.Context(), p.name+" turn", 1)
+		redistest.WaitFor(t, "the client is queued", func() bool {
+			queue, err := c.locks[0].Queue(t.Context(), c.name+" turn", 1)
 			return err == nil && queue.Length == i+1
 		})
 	}
-	return p
+	return c
 }
 
 func acquire(t *testing.T, locks *lockkeeper.Client, name string) *lockkeeper.Lease {
@@ -157,27 +161,29 @@ func acquire(t *testing.T, locks *lockkeeper.Client, name string) *lockkeeper.Le
 	return lease
 }
 
-// handOff returns the time from a release until another process has the lock: the median of five.
-func (p *processes) handOff(ctx context.Context) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// measureHandoff returns the median time from a release until another client holds the lock.
+func (c *contenders) measureHandoff(ctx context.Context) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, hangTimeout)
 	defer cancel()
+
 	var took []time.Duration
 	for i := range 5 {
-		one, other := p.locks[i%2], p.locks[1-i%2]
-		lease, err := one.Mutex(p.name + " baton").Acquire(ctx)
+		one, other := c.locks[i%2], c.locks[1-i%2]
+		lease, err := one.Mutex(c.name + " baton").Acquire(ctx)
 		if err != nil {
 			return 0, err
 		}
+
 		got := make(chan time.Time, 1)
 		go func() {
-			_ = other.Mutex(p.name+" baton").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+			_ = other.Mutex(c.name+" baton").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
 				got <- time.Now()
 				return nil
 			})
 			close(got)
 		}()
 		for {
-			if queue, err := one.Queue(ctx, p.name+" baton", 1); err == nil && queue.Length == 1 {
+			if queue, err := one.Queue(ctx, c.name+" baton", 1); err == nil && queue.Length == 1 {
 				break
 			}
 			if ctx.Err() != nil {
@@ -186,94 +192,109 @@ func (p *processes) handOff(ctx context.Context) (time.Duration, error) {
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(50 * time.Millisecond) // for the new subscription, the first time
+
 		released := time.Now()
 		if err := lease.Release(ctx); err != nil {
 			return 0, err
 		}
 		took = append(took, (<-got).Sub(released))
-		for range got { // until the other has released it
+		for range got { // wait until the other client has released the lock
 		}
 	}
+
 	slices.Sort(took)
-	return took[2], nil
+	return took[len(took)/2], nil
 }
 
-// check checks the effects of the failure, and returns one line about them.
-func (p *processes) check(ctx context.Context, failed time.Time, hears func(client string) bool) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// checkRecovery verifies that the clients recover from a failure, and returns a one-line summary.
+func (c *contenders) checkRecovery(
+	ctx context.Context, failed time.Time, isSubscribed subscriptionCheck,
+) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, hangTimeout)
 	defer cancel()
 	var problems []string
-	free := p.locks[0].Mutex(p.name + " free")
+
+	free := c.locks[0].Mutex(c.name + " free")
 	lease, err := free.Acquire(ctx)
 	for err == nil {
 		if err = lease.Release(ctx); !errors.Is(err, lockkeeper.ErrLost) {
 			break
 		}
-		lease, err = free.Acquire(ctx) // a primary that was being demoted had granted the lock, see docs/operations/redis-failover.md
+		// A primary that was being demoted had granted the lock. See docs/operations/redis-failover.md.
+		lease, err = free.Acquire(ctx)
 	}
 	first := time.Since(failed)
-	if err != nil || (*timed && first > firstLock) {
-		problems = append(problems, fmt.Sprintf("no lock for %s: %v", first, err))
+	if err != nil || (*timed && first > maxRecoveryTime) {
+		problems = append(problems, fmt.Sprintf("first lock: got %v after %s, want a prompt grant", err, first))
 	}
+
 	kept := "kept"
-	for err = lockkeeper.ErrUnavailable; errors.Is(err, lockkeeper.ErrUnavailable) && p.held.Err() == nil; {
-		attempt, cancel := context.WithTimeout(ctx, 2*time.Second) // an old connection may be silent
-		err = p.held.Extend(attempt, ttl())
+	for err = lockkeeper.ErrUnavailable; errors.Is(err, lockkeeper.ErrUnavailable) && c.held.Err() == nil; {
+		attempt, cancel := context.WithTimeout(ctx, 2*time.Second) // an old connection may be unresponsive
+		err = c.held.Extend(attempt, ttl())
 		cancel()
 	}
 	if err != nil {
 		kept = "lost"
 		problems = append(problems, fmt.Sprintf("the lease is lost after %s: %v", time.Since(failed), err))
 	}
-	backAt, err := p.lineIsBack(ctx, hears)
+
+	backAt, err := c.awaitQueueRecovery(ctx, isSubscribed)
 	if err != nil {
-		problems = append(problems, fmt.Sprintf("the line is not back: %v", err))
+		problems = append(problems, fmt.Sprintf("the wait queue did not recover: %v", err))
 	}
-	line := backAt.Sub(failed)
-	if err := p.turn.Release(ctx); err != nil {
+	queueRecovery := backAt.Sub(failed)
+
+	if err := c.contended.Release(ctx); err != nil {
 		problems = append(problems, fmt.Sprintf("release of a lock that others wait for: %v", err))
 	}
 	for want := range 2 {
-		if got := <-p.served; got != want {
+		if got := <-c.served; got != want {
 			problems = append(problems, fmt.Sprintf("waiter %d has the lock, want %d", got, want))
 		}
 	}
-	p.wait.Wait()
-	after, err := p.handOff(ctx)
-	if err != nil || (*timed && after > 20*p.before+400*time.Millisecond) {
-		problems = append(problems, fmt.Sprintf("a hand-off takes %s, and took %s before: %v", after, p.before, err))
+	c.waiters.Wait()
+
+	after, err := c.measureHandoff(ctx)
+	if err != nil || (*timed && after > 20*c.baseline+400*time.Millisecond) {
+		problems = append(problems, fmt.Sprintf("a handoff takes %s, and took %s before: %v", after, c.baseline, err))
 	}
-	result := fmt.Sprintf("%-10s first lock %.1f s, lease %s, line %.1f s, hand-off %s, before %s",
-		strings.TrimPrefix(p.name, tag), first.Seconds(), kept, line.Seconds(),
-		after.Round(10*time.Microsecond), p.before.Round(10*time.Microsecond))
+
+	result := fmt.Sprintf("%-10s first lock %.1f s, lease %s, queue %.1f s, handoff %s, before %s",
+		strings.TrimPrefix(c.name, hashTag), first.Seconds(), kept, queueRecovery.Seconds(),
+		after.Round(10*time.Microsecond), c.baseline.Round(10*time.Microsecond))
 	if problems != nil {
-		return result, fmt.Errorf("%s: %s", p.name, strings.Join(problems, "; "))
+		return result, fmt.Errorf("%s: %s", c.name, strings.Join(problems, "; "))
 	}
 	return result, nil
 }
 
-// lineIsBack waits until both waiting clients have asked for their place again, and are subscribed there. A new primary
-// has the places from the old one, so only a place whose time grows shows that its client has found that server.
+// awaitQueueRecovery waits until both waiters have refreshed their queue positions and are subscribed. A new primary
+// inherits the positions, so only one whose remaining time grows proves that its client has found that server.
 //
 // A client may resubscribe right after its first reply from the new server, and a release at that moment would skip it.
 // Both clients must therefore stay subscribed for stableFor. The result is the start of that period.
-func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bool) (backAt time.Time, err error) {
+func (c *contenders) awaitQueueRecovery(
+	ctx context.Context, isSubscribed subscriptionCheck,
+) (backAt time.Time, err error) {
 	const stableFor = 200 * time.Millisecond
 	lastLeft := make(map[string]time.Duration)
-	hasAsked := make(map[string]bool)
+	hasRefreshed := make(map[string]bool)
+
 	for ctx.Err() == nil {
-		queue, _ := p.locks[0].Queue(ctx, p.name+" turn", 2) // after an error, it has no waiters
+		queue, _ := c.locks[0].Queue(ctx, c.name+" turn", 2) // after an error, it has no waiters
 		back := 0
 		for _, w := range queue.Waiters {
 			if before, isKnown := lastLeft[w.Owner]; isKnown && w.Left > before {
-				hasAsked[w.Owner] = true
+				hasRefreshed[w.Owner] = true
 			}
 			lastLeft[w.Owner] = w.Left
 			client, _, _ := strings.Cut(w.Owner, ".")
-			if hasAsked[w.Owner] && w.Left > safeLeft && hears(client) {
+			if hasRefreshed[w.Owner] && w.Left > safeLeft && isSubscribed(client) {
 				back++
 			}
 		}
+
 		switch {
 		case back < 2:
 			backAt = time.Time{}
@@ -287,46 +308,50 @@ func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bo
 	return time.Now(), ctx.Err()
 }
 
-// safeLeft is the time that a place must have left, of its 4 s, so that it outlasts the release that follows.
+// safeLeft is how much of its 4 s a queue position must have left to outlast the release that follows.
 const safeLeft = 3 * time.Second
 
-// listensAt returns a function that reports whether a client is subscribed at the primary, where a
-// release looks for the subscription. On a cluster it may be at any node.
-func listensAt(t *testing.T, primary func() *redistest.Server) func(client string) bool {
+// A subscriptionCheck reports whether a client is ready to receive a handoff.
+type subscriptionCheck func(client string) bool
+
+// subscribedOn checks for a subscription on the primary, as a release does outside a cluster.
+func subscribedOn(primary func() *redistest.Server) subscriptionCheck {
 	return func(client string) bool {
 		count, _ := primary().Try("PUBSUB", "NUMSUB", "lockkeeper:wake:"+client).([]any)
 		return len(count) == 2 && count[1] != int64(0)
 	}
 }
 
-// A failure is something that breaks, and has a successor when fail returns or soon after.
+// A failure disables a primary. Another one has taken over when fail returns, or soon after.
 type failure struct {
 	name string
 	fail func()
 }
 
-// survive starts processes with every adapter, lets fail break something, and checks that all of them go on.
-func survive(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(), hears func(client string) bool) {
+// assertRecovery starts contenders with every adapter, calls fail, and checks that all of them recover.
+func assertRecovery(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(), isSubscribed subscriptionCheck) {
 	t.Helper()
-	var all []*processes
+	var all []*contenders
 	for _, a := range adapters {
-		all = append(all, start(t, a.name, func() lockkeeper.Conn { return open(a) }))
+		all = append(all, startContenders(t, a.name, func() lockkeeper.Conn { return open(a) }))
 	}
+
 	fail()
 	failed := time.Now()
+
 	var checks sync.WaitGroup
-	for _, p := range all {
+	for _, c := range all {
 		checks.Go(func() {
-			line, err := p.check(t.Context(), failed, hears)
-			t.Log(t.Name(), line)
+			summary, err := c.checkRecovery(t.Context(), failed, isSubscribed)
+			t.Log(t.Name(), summary)
 			assert.NoError(t, err)
 		})
 	}
 	checks.Wait()
 }
 
-// Often each machine has a server and a Sentinel. So the primary falls silent together with the
-// Sentinel that clients use.
+// A host often runs both a server and a Sentinel, so in one case the primary becomes unresponsive together with the
+// Sentinel that the clients use.
 func TestSentinelFailover(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
@@ -339,19 +364,25 @@ func TestSentinelFailover(t *testing.T) {
 		}
 		return a.sentinel(t, s.Name, addrs)
 	}
+
 	for _, failure := range []failure{
-		{"primary killed", func() { s.Primary().Kill() }},
-		{"primary and Sentinel silent", func() { s.Sentinels[0].Pause(); s.Primary().Pause() }},
-		{"primary demoted", func() {
+		{name: "primary killed", fail: func() { s.Primary().Kill() }},
+		{name: "primary and Sentinel unresponsive", fail: func() {
+			s.Sentinels[0].Pause()
+			s.Primary().Pause()
+		}},
+		{name: "primary demoted", fail: func() {
 			old := s.Primary()
-			redistest.WaitFor(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
-			redistest.WaitFor(t, "another is the primary", func() bool { return s.Primary() != old })
+			redistest.WaitFor(t, "a failover begins", func() bool {
+				return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil
+			})
+			redistest.WaitFor(t, "a replica is promoted", func() bool { return s.Primary() != old })
 		}},
 	} {
 		t.Run(failure.name, func(t *testing.T) {
 			idle := openIdle(t, open)
-			survive(t, open, failure.fail, listensAt(t, s.Primary))
-			idle.try(t)
+			assertRecovery(t, open, failure.fail, subscribedOn(s.Primary))
+			idle.assertFindPrimary(t)
 		})
 		s.Heal()
 	}
@@ -361,20 +392,25 @@ func TestClusterFailover(t *testing.T) {
 	t.Parallel()
 	c := redistest.StartFailoverCluster(t)
 	open := func(a adapter) lockkeeper.Conn { return a.cluster(t, c.Addrs()) }
-	primary := func() *redistest.Server { return c.Primary(tag) }
+	primary := func() *redistest.Server { return c.Primary(hashTag) }
+	onAnyNode := func(string) bool { return true } // a cluster delivers messages to all nodes
+
 	for _, failure := range []failure{
-		{"primary killed", func() { primary().Kill() }},
-		{"primary silent", func() { primary().Pause() }},
-		{"slot moves away and back", func() {
+		{name: "primary killed", fail: func() { primary().Kill() }},
+		{name: "primary unresponsive", fail: func() { primary().Pause() }},
+		{name: "slot moves away and back", fail: func() {
 			home, away := primary(), c.Primary("a key in another slot")
-			c.MoveSlot(tag, away)
-			c.MoveSlot(tag, home)
+			c.MoveSlot(hashTag, away)
+			c.MoveSlot(hashTag, home)
 		}},
 	} {
 		t.Run(failure.name, func(t *testing.T) {
 			idle := openIdle(t, open)
-			survive(t, open, func() { c.Heal(); failure.fail() }, func(string) bool { return true }) // the replicas have all locks
-			idle.try(t)
+			assertRecovery(t, open, func() {
+				c.Heal() // waits until the replicas have all locks
+				failure.fail()
+			}, onAnyNode)
+			idle.assertFindPrimary(t)
 		})
 		c.Heal()
 	}
@@ -388,40 +424,40 @@ func openIdle(t *testing.T, open func(adapter) lockkeeper.Conn) idleClients {
 	idle := make(idleClients)
 	for _, a := range adapters {
 		idle[a.name] = open(a)
-		_, err := idle[a.name].Eval(t.Context(), "return 1", []string{tag}, nil)
+		_, err := idle[a.name].Eval(t.Context(), "return 1", []string{hashTag}, nil)
 		require.NoError(t, err)
 	}
 	return idle
 }
 
-// try sends the next requests, two at a time, after the primary was replaced. Try does not wait, but has to find the
-// new one. It may only give up when its time is over; then Acquire has to find it.
-func (idle idleClients) try(t *testing.T) {
+// assertFindPrimary sends two concurrent requests on each client after a failover. Try must find the new primary,
+// unless it times out first. In that case, Acquire must find it.
+func (idle idleClients) assertFindPrimary(t *testing.T) {
 	t.Helper()
 	for name, conn := range idle {
 		locks, err := lockkeeper.New(conn, lockkeeper.Config{})
 		require.NoError(t, err)
+
 		began := time.Now()
 		var both sync.WaitGroup
 		for _, lock := range []string{"one", "two"} {
 			both.Go(func() {
-				mutex := locks.Mutex(tag+t.Name()+name+lock, lockkeeper.WithMaxWait(limit))
+				mutex := locks.Mutex(hashTag+t.Name()+name+lock, lockkeeper.WithMaxWait(hangTimeout))
 				_, err := mutex.Try(t.Context())
-				if err != nil && !*timed && time.Since(began) >= tryLimit {
+				if err != nil && !*timed && time.Since(began) >= tryTimeout {
 					_, err = mutex.Acquire(t.Context())
 				}
-				if err != nil {
-					t.Errorf("%s: Try after %s: %v", name, time.Since(began), err)
-				}
+				assert.NoError(t, err, name, time.Since(began))
 			})
 		}
 		both.Wait()
 		t.Logf("%s %-10s first Try of an idle client %.1f s", t.Name(), name, time.Since(began).Seconds())
+
 		// WithReplicas sends this next. There may be no replica.
-		_, _, err = conn.(lockkeeper.ReplicaWaiter).EvalWait(t.Context(), "return 1", []string{tag}, nil, 0, time.Second)
+		waiter := conn.(lockkeeper.ReplicaWaiter)
+		_, _, err = waiter.EvalWait(t.Context(), "return 1", []string{hashTag}, nil, 0, time.Second)
 		assert.NoError(t, err, name)
-		// releases the locks
-		assert.NoError(t, locks.Close(t.Context()), name)
+		assert.NoError(t, locks.Close(t.Context()), name) // releases the locks
 	}
 }
 
@@ -433,9 +469,9 @@ func TestOneAddressFailover(t *testing.T) {
 		name string
 		fail func(old *redistest.Server)
 	}{
-		{"demoted", func(*redistest.Server) {}},
-		{"killed", (*redistest.Server).Kill},
-		{"silent", (*redistest.Server).Pause},
+		{name: "demoted", fail: func(*redistest.Server) {}},
+		{name: "killed", fail: (*redistest.Server).Kill},
+		{name: "unresponsive", fail: (*redistest.Server).Pause},
 	} {
 		t.Run(failure.name, func(t *testing.T) {
 			t.Parallel()
@@ -443,14 +479,17 @@ func TestOneAddressFailover(t *testing.T) {
 			proxy := redistest.NewProxy(t, old.Addr())
 			open := func(a adapter) lockkeeper.Conn { return a.single(t, proxy.Addr()) }
 			idle := openIdle(t, open)
-			survive(t, open, func() {
+
+			assertRecovery(t, open, func() {
 				old.Do(t, "SET", "last write", "1")
-				redistest.WaitFor(t, "the replica has all locks", func() bool { return next.Do(t, "GET", "last write") == "1" })
+				redistest.WaitFor(t, "the replica has all locks", func() bool {
+					return next.Do(t, "GET", "last write") == "1"
+				})
 				failure.fail(old)
 				next.Replace(old)
 				proxy.Redirect(next.Addr())
-			}, listensAt(t, func() *redistest.Server { return next }))
-			idle.try(t)
+			}, subscribedOn(func() *redistest.Server { return next }))
+			idle.assertFindPrimary(t)
 		})
 	}
 }

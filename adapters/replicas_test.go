@@ -3,7 +3,6 @@ package adapters_test
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,7 +31,9 @@ type burstClient struct {
 
 func (*burstClient) OneServer() bool { return true }
 
-func (c *burstClient) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+func (c *burstClient) EvalWait(
+	ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration,
+) (any, int, error) {
 	reply, have, err := c.Conn.(lockkeeper.ReplicaWaiter).EvalWait(ctx, src, keys, args, replicas, timeout)
 	if isRenewal := len(args) == 2*len(keys); isRenewal && len(keys) > 1 && err == nil && have >= replicas {
 		c.batches.Add(1)
@@ -47,6 +48,7 @@ func startBurstLoad(t *testing.T, cfg lockkeeper.Config, conns ...lockkeeper.Con
 		cancel()
 		running.Wait()
 	}}
+
 	cfg.TTL = time.Hour
 	for i, conn := range conns {
 		client := &burstClient{Conn: conn}
@@ -83,12 +85,13 @@ func (l *burstLoad) awaitBatches(t *testing.T) {
 	t.Helper()
 	for i, c := range l.clients {
 		want := c.batches.Load() + 5
-		redistest.WaitFor(t, fmt.Sprintf("client %d has batches confirmed", i), func() bool { return c.batches.Load() >= want })
+		what := fmt.Sprintf("client %d has batches confirmed", i)
+		redistest.WaitFor(t, what, func() bool { return c.batches.Load() >= want })
 	}
 }
 
-// wantAllGrantsOn stops the load, and checks that a server has every lock that a caller received.
-func (l *burstLoad) wantAllGrantsOn(t *testing.T, server *redistest.Server) {
+// assertAllGrantsOn stops the load, and checks that a server has every lock that a caller received.
+func (l *burstLoad) assertAllGrantsOn(t *testing.T, server *redistest.Server) {
 	t.Helper()
 	l.stop()
 	var keys, owners []string
@@ -96,10 +99,9 @@ func (l *burstLoad) wantAllGrantsOn(t *testing.T, server *redistest.Server) {
 		keys = append(keys, key.(string))
 		owners = append(owners, owner.(string))
 	}
+
 	for i, value := range server.Do(t, append([]string{"MGET"}, keys...)...).([]any) {
-		if !strings.Contains(fmt.Sprint(value), owners[i]) {
-			t.Fatalf("%s: the new primary has %v, want owner %s", keys[i], value, owners[i])
-		}
+		require.Contains(t, fmt.Sprint(value), owners[i], keys[i])
 	}
 }
 
@@ -120,12 +122,13 @@ func redigoTo(t *testing.T, lookUp func(context.Context) (string, error)) lockke
 func TestBatchedGrantsSurviveAPlannedFailover(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	for _, sentinel := range s.Sentinels { // no unplanned failover on a busy machine
+	for _, sentinel := range s.Sentinels { // no unplanned failover on a busy host
 		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "3600000", "failover-timeout", "30000")
 	}
 	s.WaitForStable()
 	old := s.Primary()
 	addrs := s.Addrs()
+
 	load := startBurstLoad(t, lockkeeper.Config{Sentinel: &lockkeeper.Sentinel{Name: s.Name, Addrs: addrs}},
 		adapters[0].sentinel(t, s.Name, addrs),
 		adapters[1].sentinel(t, s.Name, addrs),
@@ -133,10 +136,14 @@ func TestBatchedGrantsSurviveAPlannedFailover(t *testing.T) {
 	load.awaitBatches(t)
 	old.Do(t, "SCRIPT", "FLUSH")
 	load.awaitBatches(t)
-	redistest.WaitFor(t, "the failover begins", func() bool { return s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name) == "OK" })
+
+	redistest.WaitFor(t, "the failover begins", func() bool {
+		return s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name) == "OK"
+	})
 	redistest.WaitFor(t, "a replica is promoted", func() bool { return s.Primary() != old })
 	load.awaitBatches(t)
-	load.wantAllGrantsOn(t, s.Primary())
+
+	load.assertAllGrantsOn(t, s.Primary())
 }
 
 // The old primary keeps granting locks after its replica is promoted, and then crashes.
@@ -152,6 +159,7 @@ func TestBatchedGrantsSurviveAnUnplannedFailover(t *testing.T) {
 	load.awaitBatches(t)
 	old.Do(t, "SCRIPT", "FLUSH")
 	load.awaitBatches(t)
+
 	promoted.Do(t, "REPLICAOF", "NO", "ONE")
 	old.ResetStats(t)
 	redistest.WaitFor(t, "unconfirmed grants are released", func() bool { return old.Commands(t)["del"] > 0 })
@@ -160,5 +168,6 @@ func TestBatchedGrantsSurviveAnUnplannedFailover(t *testing.T) {
 	old.Restart()
 	promoted.Replace(old)
 	load.awaitBatches(t)
-	load.wantAllGrantsOn(t, promoted)
+
+	load.assertAllGrantsOn(t, promoted)
 }

@@ -15,60 +15,68 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// startWatch returns when a watch is ready. Each message is "channel payload".
-func startWatch(ctx context.Context, t *testing.T, conn lockkeeper.Conn, w lockkeeper.Watch) (messages chan string, ended chan error) {
-	t.Helper()
-	ready, messages, ended := make(chan struct{}), make(chan string, 10), make(chan error, 1)
-	go func() {
-		ended <- conn.(lockkeeper.Watcher).Watch(ctx, w, func() { close(ready) }, func(channel, payload string) { messages <- channel + " " + payload })
-	}()
-	select {
-	case <-ready:
-	case err := <-ended:
-		t.Fatal(err)
-	}
-	return messages, ended
+// A watch is a running call of Watch.
+type watch struct {
+	messages chan string // "channel payload"
+	ended    chan error
 }
 
-// checkWatches checks both kinds of watches of a key on a server. The messages are described in
-// https://redis.io/docs/latest/develop/reference/client-side-caching/ and .../develop/pubsub/keyspace-notifications/.
-func checkWatches(t *testing.T, conn lockkeeper.Conn, server *redistest.Server, key string) {
-	wantMessage := func(messages chan string, ended chan error, want string) {
-		t.Helper()
-		select {
-		case got := <-messages:
-			assert.Equal(t, got, want)
-		case err := <-ended:
-			t.Fatal(err)
-		}
+// startWatch returns when the watch is ready.
+func startWatch(ctx context.Context, t *testing.T, conn lockkeeper.Conn, spec lockkeeper.Watch) watch {
+	t.Helper()
+	w := watch{messages: make(chan string, 10), ended: make(chan error, 1)}
+	ready := make(chan struct{})
+	onMessage := func(channel, payload string) { w.messages <- channel + " " + payload }
+	go func() { w.ended <- conn.(lockkeeper.Watcher).Watch(ctx, spec, func() { close(ready) }, onMessage) }()
+
+	select {
+	case <-ready:
+	case err := <-w.ended:
+		t.Fatalf("Watch returned %v, want it to become ready", err)
 	}
+	return w
+}
+
+func (w watch) assertReceives(t *testing.T, want string) {
+	t.Helper()
+	select {
+	case got := <-w.messages:
+		assert.Equal(t, got, want)
+	case err := <-w.ended:
+		t.Fatalf("Watch returned %v, want the message %q", err, want)
+	}
+}
+
+// assertWatchesWork watches a key with keyspace notifications, and then with client tracking. For the messages, see
+// https://redis.io/docs/latest/develop/reference/client-side-caching/ and .../develop/pubsub/keyspace-notifications/.
+func assertWatchesWork(t *testing.T, conn lockkeeper.Conn, server *redistest.Server, key string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	messages, ended := startWatch(ctx, t, conn, lockkeeper.Watch{Key: key, Patterns: []string{"other", "__keyspace@*__:" + key}})
+
+	w := startWatch(ctx, t, conn, lockkeeper.Watch{Key: key, Patterns: []string{"other", "__keyspace@*__:" + key}})
 	server.Do(t, "SET", key, "1")
-	wantMessage(messages, ended, "__keyspace@0__:"+key+" set")
+	w.assertReceives(t, "__keyspace@0__:"+key+" set")
 	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("the end of the context gave %v", err)
-	}
+	assert.ErrorIs(t, <-w.ended, context.Canceled)
 
 	tracking := lockkeeper.Watch{Key: key, Prefixes: []string{"other", key}}
-	messages, ended = startWatch(t.Context(), t, conn, tracking)
+	w = startWatch(t.Context(), t, conn, tracking)
 	server.Do(t, "SET", key, "2")
-	wantMessage(messages, ended, script.InvalidationChannel+" "+key)
+	w.assertReceives(t, script.InvalidationChannel+" "+key)
 	server.Do(t, "FLUSHALL")
-	assert.ErrorIs(t, <-ended, script.ErrInvalidatedAll)
+	assert.ErrorIs(t, <-w.ended, script.ErrInvalidatedAll)
 
-	_, ended = startWatch(t.Context(), t, conn, tracking)
+	w = startWatch(t.Context(), t, conn, tracking)
 	server.Do(t, "CLIENT", "KILL", "TYPE", "pubsub") // the type whose output buffer the server limits
-	assert.Error(t, <-ended, "a closed connection gave no error")
+	assert.Error(t, <-w.ended, "a closed connection must end the watch with an error")
 }
 
 var withNotifications = redistest.Args("--notify-keyspace-events", "KA")
 
-func TestWatch(t *testing.T) {
+func TestWatchReportsChangesAndErrors(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, withNotifications)
 	pool := &redigo.Pool{Dial: func() (redigo.Conn, error) { return redigo.Dial("tcp", server.Addr()) }}
@@ -77,18 +85,25 @@ func TestWatch(t *testing.T) {
 	for _, a := range adapters {
 		conns[a.name] = a.single(t, server.Addr())
 	}
+
 	for name, conn := range conns {
-		t.Run(name, func(t *testing.T) { checkWatches(t, conn, server, "k") })
+		t.Run(name, func(t *testing.T) { assertWatchesWork(t, conn, server, "k") })
 		info, err := script.PlainInfo(t.Context(), conn, "replication")
 		assert.Contains(t, info, "role:master", name, err)
 	}
+
 	server.Do(t, "ACL", "SETUSER", "default", "-psubscribe")
 	for name, conn := range conns {
-		err := conn.(lockkeeper.Watcher).Watch(t.Context(), lockkeeper.Watch{Key: "k", Patterns: []string{"*"}}, func() { t.Errorf("%s is ready", name) }, nil)
-		var reply *lockkeeper.ReplyError
-		if !errors.As(err, &reply) || reply.Code != "NOPERM" {
-			t.Errorf("%s without the right: %v", name, err)
-		}
+		t.Run(name+" without permission", func(t *testing.T) {
+			spec := lockkeeper.Watch{Key: "k", Patterns: []string{"*"}}
+			ready := func() { t.Error("ready must not be called") }
+
+			err := conn.(lockkeeper.Watcher).Watch(t.Context(), spec, ready, nil)
+
+			var reply *lockkeeper.ReplyError
+			require.True(t, errors.As(err, &reply), err)
+			assert.Equal(t, reply.Code, "NOPERM")
+		})
 	}
 }
 
@@ -103,8 +118,9 @@ func TestWatchWithoutRedirect(t *testing.T) {
 		}
 		return words
 	}}.Start(t, server)
+
 	for _, a := range adapters {
-		t.Run(a.name, func(t *testing.T) { checkWatches(t, a.single(t, addr), server, "k") })
+		t.Run(a.name, func(t *testing.T) { assertWatchesWork(t, a.single(t, addr), server, "k") })
 	}
 }
 
@@ -112,24 +128,36 @@ func TestWatchAndPipelineOnACluster(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0, withNotifications)
 	keys := []string{"b", "c", "a"} // one on each node
+
 	for _, a := range adapters {
-		conn := a.cluster(t, []string{nodes[0].Addr()})
-		slots, err := conn.(lockkeeper.Commander).Command(t.Context(), "CLUSTER", "SLOTS") // as a flush that follows sends it
-		if ranges, _ := slots.([]any); err != nil || len(ranges) != 3 {
-			t.Errorf("%s: got the slots %v, %v", a.name, slots, err)
-		}
-		var commands []lockkeeper.Command
-		for i, key := range keys {
-			checkWatches(t, conn, nodes[i], key)
-			nodes[i].Do(t, "HSET", key, "name", key)
-			commands = append(commands, lockkeeper.Command{Head: []string{"HMGET"}, Key: key, Tail: []string{"name", "none"}})
-		}
-		replies, err := conn.(lockkeeper.Pipeliner).Pipeline(t.Context(), append(commands,
-			lockkeeper.Command{Head: []string{"GET"}, Key: "missing"},
-			lockkeeper.Command{Head: []string{"EVAL", "return KEYS[1] .. ARGV[1]", "1"}, Key: "a", Tail: []string{"z"}},
-			lockkeeper.Command{Head: []string{"GET"}, Key: "a"}))
-		if got := fmt.Sprint(replies); err != nil || !strings.HasPrefix(got, "[[b <nil>] [c <nil>] [a <nil>] <nil> az WRONGTYPE") {
-			t.Errorf("%s: got %s, %v", a.name, got, err)
-		}
+		t.Run(a.name, func(t *testing.T) {
+			conn := a.cluster(t, []string{nodes[0].Addr()})
+
+			// A flush job with change capture sends this command.
+			slots, err := conn.(lockkeeper.Commander).Command(t.Context(), "CLUSTER", "SLOTS")
+			assert.NoError(t, err)
+			ranges, _ := slots.([]any)
+			assert.Len(t, ranges, len(nodes))
+
+			for i, key := range keys {
+				assertWatchesWork(t, conn, nodes[i], key)
+				nodes[i].Do(t, "HSET", key, "name", key)
+			}
+
+			replies, err := conn.(lockkeeper.Pipeliner).Pipeline(t.Context(), []lockkeeper.Command{
+				{Head: []string{"HMGET"}, Key: "b", Tail: []string{"name", "none"}},
+				{Head: []string{"HMGET"}, Key: "c", Tail: []string{"name", "none"}},
+				{Head: []string{"HMGET"}, Key: "a", Tail: []string{"name", "none"}},
+				{Head: []string{"GET"}, Key: "missing"},
+				{Head: []string{"EVAL", "return KEYS[1] .. ARGV[1]", "1"}, Key: "a", Tail: []string{"z"}},
+				{Head: []string{"GET"}, Key: "a"},
+			})
+
+			assert.NoError(t, err)
+			const want = "[[b <nil>] [c <nil>] [a <nil>] <nil> az WRONGTYPE"
+			if got := fmt.Sprint(replies); !strings.HasPrefix(got, want) {
+				t.Errorf("got %s, want the prefix %s", got, want)
+			}
+		})
 	}
 }

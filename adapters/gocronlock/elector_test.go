@@ -28,17 +28,17 @@ func newCandidate(t *testing.T, locks *lockkeeper.Client) *candidate {
 	c := &candidate{elector: NewElector(locks, "jobs")}
 	t.Cleanup(c.elector.Close)
 	c.scheduler = newScheduler(t, gocron.WithDistributedElector(c.elector))
-	_, err := c.scheduler.NewJob(gocron.DurationJob(10*time.Millisecond), c.elector.Task(func(ctx context.Context, lease *lockkeeper.Lease) error {
+	task := c.elector.Task(func(ctx context.Context, _ *lockkeeper.Lease) error {
 		c.runs.Add(1)
 		return ctx.Err()
-	}))
+	})
+	_, err := c.scheduler.NewJob(gocron.DurationJob(10*time.Millisecond), task)
 	require.NoError(t, err)
 	c.scheduler.Start()
 	return c
 }
 
-// One scheduler runs all jobs. After its end, the other one does.
-func TestElector(t *testing.T) {
+func TestOnlyTheLeaderRunsJobs(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		first := newCandidate(t, newClient(t, server))
 		redistest.WaitFor(t, "the first runs", func() bool { return first.runs.Load() > 0 })
@@ -46,45 +46,48 @@ func TestElector(t *testing.T) {
 		redistest.WaitFor(t, "the second stands by", func() bool {
 			return errors.Is(second.elector.IsLeader(t.Context()), lockkeeper.ErrNotHeld)
 		})
+
 		before := first.runs.Load()
-		redistest.WaitFor(t, "the first goes on", func() bool { return first.runs.Load() > before+10 })
-		if n := second.runs.Load(); n != 0 {
-			t.Errorf("the second has run %d times beside the first", n)
-		}
+		redistest.WaitFor(t, "the first keeps running", func() bool { return first.runs.Load() > before+10 })
+		assert.Equal(t, second.runs.Load(), 0, "the standby must not run jobs")
+
 		assert.NoError(t, first.scheduler.StopJobs())
 		first.elector.Close()
+
 		redistest.WaitFor(t, "the second runs", func() bool { return second.runs.Load() > 0 })
-		assert.Error(t, first.elector.IsLeader(t.Context()), "the first is elected after Close")
+		assert.Error(t, first.elector.IsLeader(t.Context()), "a closed elector must not be the leader")
 	})
 }
 
-// A job that is due at once waits for the election, and is not left out.
+// A job that is due immediately must not be skipped.
 func TestFirstTickWaitsForTheElection(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		elector := NewElector(newClient(t, server), "jobs")
 		defer elector.Close()
+
 		assert.NoError(t, elector.IsLeader(t.Context()))
 	})
 }
 
-// An elector that can't be elected returns the reason, and ends.
-func TestElectorThatCannotWork(t *testing.T) {
+func TestElectorReportsInvalidName(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		elector := NewElector(newClient(t, server), "")
 		defer elector.Close()
+
 		assert.ErrorIs(t, elector.IsLeader(t.Context()), lockkeeper.ErrInvalid)
 	})
 }
 
-// Closing a client ends its electors.
-func TestElectorOfAClosedClient(t *testing.T) {
+func TestClientCloseStopsItsElectors(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locks := newClient(t, server)
 		elector := NewElector(locks, "jobs")
 		defer elector.Close()
 		redistest.WaitFor(t, "it is elected", func() bool { return elector.IsLeader(t.Context()) == nil })
+
 		assert.NoError(t, locks.Close(t.Context()))
 		<-elector.done
+
 		assert.ErrorIs(t, elector.IsLeader(t.Context()), lockkeeper.ErrClosed)
 	})
 }
@@ -95,19 +98,23 @@ func TestClientCloseWaitsForTheLeadersTask(t *testing.T) {
 		elector := NewElector(locks, "jobs")
 		defer elector.Close()
 		scheduler := newScheduler(t, gocron.WithDistributedElector(elector))
-		started, wasHeld := make(chan struct{}), make(chan bool, 1)
-		_, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), elector.Task(func(ctx context.Context, _ *lockkeeper.Lease) error {
+		started := make(chan struct{})
+		wasHeld := make(chan bool, 1)
+		task := elector.Task(func(ctx context.Context, _ *lockkeeper.Lease) error {
 			close(started)
 			<-ctx.Done()
 			time.Sleep(time.Millisecond)
 			_, isHeld := server.Get("lockkeeper:jobs")
 			wasHeld <- isHeld
 			return nil
-		}))
+		})
+		_, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task)
 		require.NoError(t, err)
 		scheduler.Start()
 		<-started
+
 		assert.NoError(t, locks.Close(t.Context()))
+
 		assert.True(t, <-wasHeld, "leadership was released while the task was running")
 	})
 }

@@ -3,6 +3,7 @@ package gocronlock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -21,9 +22,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// rights are those that docs/operations/redis-acl.md lists for locks.
-const rights = "~lockkeeper:* ~{lockkeeper:* resetchannels &lockkeeper:wake:* -@all " +
-	"+eval +evalsha +time +get +set +del +exists +pttl +pexpire +zadd +zrem +zrange +zcard +zrank +hset +hget +hdel +publish +subscribe +pubsub|numsub +info"
+// permissions are those that docs/operations/redis-acl.md lists for locks.
+const permissions = "~lockkeeper:* ~{lockkeeper:* resetchannels &lockkeeper:wake:* -@all " +
+	"+eval +evalsha +time +get +set +del +exists +pttl +pexpire +zadd +zrem +zrange +zcard +zrank " +
+	"+hset +hget +hdel +publish +subscribe +pubsub|numsub +info"
 
 // inMemory runs a test in a bubble, with a server that follows the bubble's clock.
 func inMemory(t *testing.T, test func(*testing.T, *lockkeepertest.Memory)) {
@@ -31,84 +33,84 @@ func inMemory(t *testing.T, test func(*testing.T, *lockkeepertest.Memory)) {
 	synctest.Test(t, func(t *testing.T) { test(t, lockkeepertest.NewMemory()) })
 }
 
-// newClient makes the client of one process.
+// newClient creates the client of one process.
 func newClient(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
 	t.Helper()
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
 	require.NoError(t, err)
-	t.Cleanup(func() {
-		assert.NoError(t, locks.Close(context.Background()))
-	})
+	t.Cleanup(func() { assert.NoError(t, locks.Close(context.Background())) })
 	return locks
 }
 
 func newScheduler(t *testing.T, options ...gocron.SchedulerOption) gocron.Scheduler {
 	t.Helper()
-	s, err := gocron.NewScheduler(options...)
+	scheduler, err := gocron.NewScheduler(options...)
 	require.NoError(t, err)
-	t.Cleanup(func() {
-		assert.NoError(t, s.Shutdown())
-	})
-	return s
+	t.Cleanup(func() { assert.NoError(t, scheduler.Shutdown()) })
+	return scheduler
 }
 
-// A machine has a scheduler with one job, which is due when the test wants it.
-type machine struct {
+// A host has a scheduler with one job, which only the test triggers.
+type host struct {
 	t      *testing.T
 	locker *Locker
 	job    gocron.Job
 	ran    chan error // the lock's error: nil if the job has run
 }
 
-func newMachine(t *testing.T, server lockkeeper.Conn) *machine {
+func newHost(t *testing.T, server lockkeeper.Conn) *host {
 	t.Helper()
-	m := &machine{t: t, locker: NewLocker(newClient(t, server)), ran: make(chan error, 1)}
-	s := newScheduler(t, gocron.WithDistributedLocker(m.locker))
-	job, err := s.NewJob(gocron.CronJob("0 0 1 1 *", false), gocron.NewTask(func() {}), gocron.WithName("report"),
+	h := &host{t: t, locker: NewLocker(newClient(t, server)), ran: make(chan error, 1)}
+	scheduler := newScheduler(t, gocron.WithDistributedLocker(h.locker))
+	const yearly, withSeconds = "0 0 1 1 *", false
+	job, err := scheduler.NewJob(gocron.CronJob(yearly, withSeconds), gocron.NewTask(func() {}),
+		gocron.WithName("report"),
 		gocron.WithEventListeners(
-			gocron.AfterJobRuns(func(uuid.UUID, string) { m.ran <- nil }),
-			gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { m.ran <- err }),
+			gocron.AfterJobRuns(func(uuid.UUID, string) { h.ran <- nil }),
+			gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { h.ran <- err }),
 		))
 	require.NoError(t, err)
-	s.Start()
-	m.job = job
-	return m
+	scheduler.Start()
+	h.job = job
+	return h
 }
 
 // tick makes the job due, and returns the result when the lock is free again.
-func (m *machine) tick() error {
-	m.t.Helper()
-	require.NoError(m.t, m.job.RunNow())
-	err := <-m.ran
+func (h *host) tick() error {
+	h.t.Helper()
+	require.NoError(h.t, h.job.RunNow())
+	err := <-h.ran
 	synctest.Wait()
 	return err
 }
 
-// If the job has run before the tick of a machine with a late clock, that machine does not run it
-// again. After the end of the first machine, the other one goes on with the next tick.
 func TestLateClock(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
-		withDeadlines, late := newMachine(t, server), newMachine(t, server)
 		const lateness = 5 * time.Second
+		punctual, late := newHost(t, server), newHost(t, server)
 		time.Sleep(time.Minute)
+
 		for range 3 {
-			require.NoError(t, withDeadlines.tick())
+			require.NoError(t, punctual.tick())
 			time.Sleep(lateness)
-			if err := late.tick(); !errors.Is(err, lockkeeper.ErrHeld) || !strings.Contains(err.Error(), "started this tick 5") {
-				t.Fatalf("the late machine: %v", err)
-			}
+			err := late.tick()
+			require.ErrorIs(t, err, lockkeeper.ErrHeld)
+			require.ErrorContains(t, err, "started this tick 5")
 			time.Sleep(time.Minute - lateness)
 		}
-		time.Sleep(lateness) // the withDeadlines machine has ended
+
+		// While the punctual host is down, the late one takes over.
+		time.Sleep(lateness)
 		assert.NoError(t, late.tick())
+
 		time.Sleep(time.Minute - lateness)
-		if err := withDeadlines.tick(); err != nil && !errors.Is(err, lockkeeper.ErrHeld) {
-			t.Error(err)
+		if err := punctual.tick(); err != nil {
+			assert.ErrorIs(t, err, lockkeeper.ErrHeld)
 		}
 	})
 }
 
-// Machines that come and go at any time, with clocks that are off by up to 3 s, run each tick once.
+// Hosts join and leave at random, and their clocks differ by up to 3 s. The job must run once per scheduled time.
 func TestFleet(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locks := newClient(t, server)
@@ -117,6 +119,7 @@ func TestFleet(t *testing.T) {
 			fleet[i] = NewLocker(locks)
 		}
 		time.Sleep(time.Minute)
+
 		for tick := range 100 {
 			runs := 0
 			for _, i := range rand.Perm(len(fleet)) {
@@ -125,14 +128,13 @@ func TestFleet(t *testing.T) {
 					runs++
 					err = lock.Unlock(t.Context())
 				}
-				if err != nil && !errors.Is(err, lockkeeper.ErrHeld) {
-					t.Fatal(err)
+				if err != nil {
+					require.ErrorIs(t, err, lockkeeper.ErrHeld)
 				}
 				time.Sleep(time.Duration(1+rand.N(700)) * time.Millisecond)
 			}
-			if runs != 1 {
-				t.Fatalf("tick %d has run %d times", tick, runs)
-			}
+			require.Equal(t, runs, 1, fmt.Sprint("tick ", tick))
+
 			time.Sleep(28 * time.Second)
 			for range rand.N(len(fleet)) { // at least one stays; the others are new processes
 				fleet[1+rand.N(len(fleet)-1)] = NewLocker(locks)
@@ -142,85 +144,85 @@ func TestFleet(t *testing.T) {
 	})
 }
 
-// If many processes are due at the same moment, one runs the job. The documented rights are enough.
-func TestOneRuns(t *testing.T) {
+// The test also shows that the documented permissions are enough.
+func TestOnlyOneOfSimultaneousHostsRunsTheJob(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	server.Do(t, append([]string{"ACL", "SETUSER", "jobs", "on", ">secret", "resetkeys"}, strings.Fields(rights)...)...)
+	server.Do(t, strings.Fields("ACL SETUSER jobs on >secret resetkeys "+permissions)...)
 	synctest.Test(t, func(t *testing.T) {
-		machines := make([]*Locker, 8)
-		for i := range machines {
+		lockers := make([]*Locker, 8)
+		for i := range lockers {
 			conn := new(redistest.Bridge).Conn(t, server.Addr())
 			conn.User, conn.Password = "jobs", "secret"
-			machines[i] = NewLocker(newClient(t, conn))
+			lockers[i] = NewLocker(newClient(t, conn))
 		}
 		time.Sleep(time.Minute)
+
 		var runs atomic.Int32
 		var all sync.WaitGroup
-		for _, l := range machines {
+		for _, locker := range lockers {
 			all.Go(func() {
-				lock, err := l.Lock(t.Context(), "report")
+				lock, err := locker.Lock(t.Context(), "report")
 				if err == nil {
 					runs.Add(1)
 					err = lock.Unlock(t.Context())
 				}
-				if err != nil && !errors.Is(err, lockkeeper.ErrHeld) {
-					t.Error(err)
+				if err != nil {
+					assert.ErrorIs(t, err, lockkeeper.ErrHeld)
 				}
 			})
 		}
 		all.Wait()
-		if runs.Load() != 1 {
-			t.Errorf("%d processes have run the job", runs.Load())
-		}
+
+		assert.Equal(t, runs.Load(), 1)
 	})
 }
 
-// When a lock is lost, the context of its task ends, and gocron's listeners get the error.
 func TestTaskIsToldOfALoss(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locker := NewLocker(newClient(t, server), lockkeeper.WithTTL(300*time.Millisecond))
-		began, ended := make(chan lockkeeper.Fence, 1), make(chan error, 1)
+		fences := make(chan lockkeeper.Fence, 1)
+		ended := make(chan error, 1)
 		task, options := locker.Task("report", func(ctx context.Context, lease *lockkeeper.Lease) error {
-			began <- lease.Fence()
+			fences <- lease.Fence()
 			<-ctx.Done()
 			return nil
 		})
-		s := newScheduler(t)
+		scheduler := newScheduler(t)
 		options = append(options, gocron.WithEventListeners(
 			gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) { ended <- err })))
-		_, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...)
+		_, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...)
 		require.NoError(t, err)
-		s.Start()
-		fence := <-began
-		assert.True(t, fence.Valid(), "no fence")
+		scheduler.Start()
+		assert.True(t, (<-fences).Valid(), "the fencing token must be valid")
+
 		server.Del("lockkeeper:" + lockName("report"))
-		assert.ErrorIs(t, <-ended, lockkeeper.ErrLost)
+
+		assert.ErrorIs(t, <-ended, lockkeeper.ErrLost, "gocron's listeners must receive the error")
 	})
 }
 
-// A job made with Task does not run without its lock.
-func TestTaskWithoutItsLock(t *testing.T) {
+func TestTaskDoesNotRunWithoutItsLock(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locker := NewLocker(newClient(t, server))
 		task, options := locker.Task("report", func(context.Context, *lockkeeper.Lease) error {
-			t.Error("the job runs")
+			t.Error("the job ran without its lock")
 			return nil
 		})
-		s := newScheduler(t)
+		scheduler := newScheduler(t)
 		ended := make(chan error, 1)
 		options = append(options, gocron.WithName("other"), gocron.WithEventListeners(
 			gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) { ended <- err })))
-		_, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...)
+		_, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...)
 		require.NoError(t, err)
-		s.Start()
-		err = <-ended
-		assert.Contains(t, err.Error(), `"report" is running without its lock`, err)
+
+		scheduler.Start()
+
+		assert.ErrorContains(t, <-ended, `"report" is running without its lock`)
 	})
 }
 
-// Redis has recorded a run of this process, but the answer was lost: the job runs.
-func TestLostAnswer(t *testing.T) {
+func TestJobRunsIfRedisRecordedItButReplyWasLost(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		lost := false
 		server.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
@@ -231,19 +233,22 @@ func TestLostAnswer(t *testing.T) {
 			}
 			return reply, err
 		})
-		l := NewLocker(newClient(t, server))
+		locker := NewLocker(newClient(t, server))
 		time.Sleep(time.Minute)
-		if _, err := l.Lock(t.Context(), "report"); err != nil || !lost {
-			t.Errorf("lost an answer: %t; %v", lost, err)
-		}
+
+		_, err := locker.Lock(t.Context(), "report")
+
+		assert.NoError(t, err)
+		assert.True(t, lost, "the hook must have dropped a reply")
 	})
 }
 
-// If Redis does not answer, the error does not say that another process has the tick.
-func TestLockerWithoutRedis(t *testing.T) {
+func TestLockerDoesNotReportAnOutageAsHeld(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		server.Fixture().Swallow()
+
 		_, err := NewLocker(newClient(t, server)).Lock(t.Context(), "report")
+
 		assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
 		assert.NotErrorIs(t, err, lockkeeper.ErrHeld)
 	})
@@ -252,16 +257,16 @@ func TestLockerWithoutRedis(t *testing.T) {
 // The Locker forgets the names of jobs that run only once.
 func TestOldTicksAreForgotten(t *testing.T) {
 	t.Parallel()
-	l := NewLocker(nil)
+	locker := NewLocker(nil)
 	now := time.Now()
-	l.due("once", now)
-	if since := l.due("often", now.Add(retention/2)); since < retention/2 {
-		t.Errorf("the first tick came after %s", since)
-	}
-	l.due("often", now.Add(retention+time.Hour))
-	if since := l.due("often", now.Add(retention+time.Hour+time.Minute)); since != time.Minute || len(l.ticks) != 1 {
-		t.Errorf("%s since the last tick; remembered are %v", since, l.ticks)
-	}
+	locker.due("once", now)
+	assert.GreaterOrEqual(t, locker.due("often", now.Add(retention/2)), retention/2)
+
+	later := now.Add(retention + time.Hour)
+	locker.due("often", later)
+
+	assert.Equal(t, locker.due("often", later.Add(time.Minute)), time.Minute)
+	assert.Equal(t, len(locker.ticks), 1, locker.ticks)
 }
 
 func TestClientCloseWaitsForAPlainJob(t *testing.T) {
@@ -269,12 +274,15 @@ func TestClientCloseWaitsForAPlainJob(t *testing.T) {
 		locks := newClient(t, server)
 		lock, err := NewLocker(locks).Lock(t.Context(), "report")
 		require.NoError(t, err)
+
 		closed := make(chan error, 1)
 		go func() { closed <- locks.Close(t.Context()) }()
 		time.Sleep(time.Millisecond)
+
 		_, isHeld := server.Get("lockkeeper:" + lockName("report"))
 		assert.True(t, isHeld, "the lock was released while the job was running")
-		assert.NoError(t, errors.Join(lock.Unlock(t.Context()), <-closed))
+		assert.NoError(t, lock.Unlock(t.Context()))
+		assert.NoError(t, <-closed)
 	})
 }
 
@@ -282,13 +290,12 @@ func TestClientCloseWaitsForAPlainJob(t *testing.T) {
 func TestLastRunExpiresAWeekAfterEachRun(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		const week = 7 * 24 * time.Hour
-		m := newMachine(t, server)
+		h := newHost(t, server)
+
 		for _, run := range []string{"first", "second"} {
 			time.Sleep(time.Hour)
-			require.NoError(t, m.tick())
-			if got := server.TTL("lockkeeper:gocron:{report}:last"); got != week {
-				t.Errorf("TTL after the %s run: got %s, want %s", run, got, week)
-			}
+			require.NoError(t, h.tick())
+			assert.Equal(t, server.TTL("lockkeeper:gocron:{report}:last"), week, run+" run")
 		}
 	})
 }

@@ -18,7 +18,9 @@ func TestLocksOnACluster(t *testing.T) {
 	t.Parallel()
 	redistest.ClusterSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 		// A wait for the pool would take a timer that go-redis shares with tests outside the bubble.
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{to.Addr}, Dialer: redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial), PoolSize: 100})
+		const poolSize = 100
+		dial := redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial)
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{to.Addr}, Dialer: dial, PoolSize: poolSize})
 		t.Cleanup(func() { _ = rdb.Close() })
 		return New(rdb)
 	})
@@ -32,13 +34,15 @@ func TestEvalWaitDuringAReshard(t *testing.T) {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
 	t.Cleanup(func() { _ = rdb.Close() })
 	conn := New(rdb)
-	for i, key := range []string{"a", "b", "c", "d"} {
+	const increment = "return redis.call('INCR', KEYS[1])"
+
+	for _, key := range []string{"a", "b", "c", "d"} {
 		home := slices.Index(cluster.Servers, cluster.Primary(key))
 		cluster.MoveSlot(key, cluster.Servers[(home+1)%len(cluster.Servers)])
-		got, _, err := conn.EvalWait(t.Context(), "return redis.call('INCR', KEYS[1])", []string{key}, nil, 0, time.Second)
-		if got != int64(1) {
-			t.Errorf("after move %d: got %v, %v, want 1", i+1, got, err)
-		}
+
+		got, _, err := conn.EvalWait(t.Context(), increment, []string{key}, nil, 0, time.Second)
+
+		assert.Equal[any](t, got, int64(1), key, err)
 	}
 }
 

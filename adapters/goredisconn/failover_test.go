@@ -14,34 +14,38 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestSlowSentinel: on a slow network it takes a second to ask a Sentinel and to connect. The client must
-// not take that for silence, and leave one Sentinel after the other. docs/operations/redis.md has this
-// DialTimeout for slow networks.
-func TestSlowSentinel(t *testing.T) {
+// On a slow network, querying a Sentinel and connecting takes a second. The client must not mistake that for an
+// outage and abandon one Sentinel after another. docs/operations/redis.md gives this DialTimeout for slow networks.
+func TestSlowSentinelIsNotAbandoned(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	proxy, routes := redistest.NewProxy(t, ""), make(map[string]string)
+	proxy := redistest.NewProxy(t, "")
+	routes := make(map[string]string)
 	for _, server := range append(s.Servers, s.Sentinels...) {
 		routes[server.Addr()] = proxy.Add(t, server.Addr())
 	}
 	proxy.Delay(100 * time.Millisecond)
-	var asked atomic.Int32
+	var sentinelDials atomic.Int32
 	rdb := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: s.Name, SentinelAddrs: s.Addrs(), DialTimeout: time.Second, ReadTimeout: time.Second,
 		Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			if slices.Contains(s.Addrs(), addr) {
-				asked.Add(1)
+				sentinelDials.Add(1)
 			}
 			return new(net.Dialer).DialContext(ctx, "tcp", routes[addr])
 		},
 	})
 	t.Cleanup(func() { _ = rdb.Close() })
 	conn := goredisconn.New(rdb)
-	redistest.WaitFor(t, "all requests are answered", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second) // when it ends, go-redis leaves a healthy Sentinel
+
+	redistest.WaitFor(t, "all requests succeed", func() bool {
+		// The timeout is long, because go-redis abandons even a healthy Sentinel when it expires.
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 		defer cancel()
 		var requests sync.WaitGroup
 		errs := make([]error, 8)
@@ -51,28 +55,34 @@ func TestSlowSentinel(t *testing.T) {
 		requests.Wait()
 		return errors.Join(errs...) == nil
 	})
-	if n := asked.Load(); n > 60 {
-		t.Errorf("%d connections to Sentinels: the client has left them while they were answering", n)
-	}
+
+	assert.LessOrEqual(t, sentinelDials.Load(), 60, "the client must keep using Sentinels that respond")
 }
 
-// TestSentinelRefuses: an error of the Sentinels names the option to set, and does not blame the server.
-func TestSentinelRefuses(t *testing.T) {
+func TestSentinelErrorNamesTheOptionToSet(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t, redistest.Args("--requirepass", "secret"))
-	for _, test := range []struct{ name, password, want string }{
-		{s.Name, "", "a Sentinel requires a password: set SentinelPassword"},
-		{s.Name, "wrong", "see SentinelUsername and SentinelPassword"},
-		{"unknown", "secret", "no Sentinel knows a primary of this name (MasterName)"},
+
+	for name, tt := range map[string]struct{ primary, password, want string }{
+		"no password":    {primary: s.Name, want: "a Sentinel requires a password: set SentinelPassword"},
+		"wrong password": {primary: s.Name, password: "wrong", want: "see SentinelUsername and SentinelPassword"},
+		"unknown primary": {
+			primary: "unknown", password: "secret", want: "no Sentinel knows a primary of this name (MasterName)",
+		},
 	} {
-		rdb := redis.NewFailoverClient(&redis.FailoverOptions{
-			MasterName: test.name, SentinelAddrs: s.Addrs(), SentinelPassword: test.password, Password: "secret",
+		t.Run(name, func(t *testing.T) {
+			rdb := redis.NewFailoverClient(&redis.FailoverOptions{
+				MasterName: tt.primary, SentinelAddrs: s.Addrs(), SentinelPassword: tt.password, Password: "secret",
+			})
+			defer rdb.Close()
+
+			_, err := goredisconn.New(rdb).Eval(t.Context(), "return 1", nil, nil)
+
+			require.Error(t, err)
+			if !strings.HasSuffix(err.Error(), tt.want) {
+				t.Errorf("got error %q, want one that ends with %q", err, tt.want)
+			}
 		})
-		_, err := goredisconn.New(rdb).Eval(t.Context(), "return 1", nil, nil)
-		if err == nil || !strings.HasSuffix(err.Error(), test.want) {
-			t.Errorf("%+v: %v", test, err)
-		}
-		_ = rdb.Close()
 	}
 }
 
@@ -103,7 +113,6 @@ func TestClosedConnectionIsNotAClosedClient(t *testing.T) {
 	rdb.AddHook(new(closedOnce))
 
 	got, err := goredisconn.New(rdb).Eval(t.Context(), "return 1", nil, nil)
-	if got != int64(1) {
-		t.Errorf("got %v, %v, want 1", got, err)
-	}
+
+	assert.Equal[any](t, got, int64(1), err)
 }

@@ -2,18 +2,21 @@ package goredisconn
 
 import (
 	"errors"
+	"fmt"
 	"math/big"
 	"reflect"
 	"strconv"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A grower makes values as go-redis returns them, and for each the expected reply.
-type grower struct{ bytes []byte }
+// A replyGenerator turns fuzz input into a value as go-redis returns it, and the expected result of converting it.
+type replyGenerator struct{ bytes []byte }
 
-func (g *grower) byte() byte {
+func (g *replyGenerator) nextByte() byte {
 	if len(g.bytes) == 0 {
 		return 0
 	}
@@ -25,16 +28,16 @@ func (g *grower) byte() byte {
 // errUnknown stands for a value that no server sends.
 var errUnknown = errors.New("unknown")
 
-// sentError is an error of the server, as go-redis returns it.
-type sentError string
+// serverError is an error of the server, as go-redis returns it.
+type serverError string
 
-func (e sentError) Error() string { return string(e) }
-func (sentError) RedisError()     {}
+func (e serverError) Error() string { return string(e) }
+func (serverError) RedisError()     {}
 
-func (g *grower) grow(depth int) (raw, want any, err error) {
-	n := int64(g.byte())
+func (g *replyGenerator) generate(depth int) (raw, want any, err error) {
+	n := int64(g.nextByte())
 	digits := strconv.FormatInt(n, 10)
-	switch kind := g.byte() % 12; {
+	switch kind := g.nextByte() % 12; {
 	case kind == 1:
 		return n<<55 - n, n<<55 - n, nil
 	case kind == 2:
@@ -50,11 +53,11 @@ func (g *grower) grow(depth int) (raw, want any, err error) {
 		return huge, huge.String(), nil
 	case kind == 7:
 		line := "OOPS " + digits
-		return sentError(line), nil, lockkeeper.NewReplyError(line)
+		return serverError(line), nil, lockkeeper.NewReplyError(line)
 	case kind == 8:
 		return []string{"no reply has this type"}, nil, errUnknown
 	case kind == 9 && depth < 4: // one pair: a map has no order
-		value, wantValue, err := g.grow(depth + 1)
+		value, wantValue, err := g.generate(depth + 1)
 		return map[any]any{digits: value}, []any{digits, wantValue}, err
 	case kind > 9 && depth < 4:
 		return g.array(int(n%6), depth)
@@ -62,19 +65,18 @@ func (g *grower) grow(depth int) (raw, want any, err error) {
 	return nil, nil, nil
 }
 
-func (g *grower) array(n, depth int) (raw, want any, first error) {
+func (g *replyGenerator) array(n, depth int) (raw, want any, first error) {
 	values, wants := make([]any, n), make([]any, n)
 	for i := range values {
 		var err error
-		if values[i], wants[i], err = g.grow(depth + 1); first == nil {
+		if values[i], wants[i], err = g.generate(depth + 1); first == nil {
 			first = err
 		}
 	}
 	return values, wants, first
 }
 
-// FuzzReply: every reply becomes nil, int64, string or a list of these, without a loss, or the error
-// that it contains.
+// Every reply converts losslessly to nil, int64, string or a list of these, or else to the error that it contains.
 func FuzzReply(f *testing.F) {
 	f.Add([]byte{5, 11, 1, 1, 2, 2, 3, 4, 9, 5, 8, 6})          // one of each
 	f.Add([]byte{3, 11, 2, 11, 1, 7, 0, 8, 1, 2})               // an error inside
@@ -82,19 +84,26 @@ func FuzzReply(f *testing.F) {
 	f.Add([]byte{255, 1})                                       // a large number
 	f.Add([]byte{4, 3, 'a', '\r', '\n', 0xff, 0})               // bytes
 	f.Add([]byte{1, 11, 1, 11, 1, 11, 1, 11, 1, 11, 1, 11, 42}) // deep
+
 	f.Fuzz(func(t *testing.T, data []byte) {
-		raw, want, wantErr := (&grower{data}).grow(0)
+		raw, want, wantErr := (&replyGenerator{data}).generate(0)
+		input := fmt.Sprintf("input: %#v", raw)
+
 		got, err := reply(raw)
-		var sent, wantSent *lockkeeper.ReplyError
-		switch {
-		case wantErr == nil:
-			if err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("%#v became %#v, %v; want %#v", raw, got, err, want)
+
+		if wantErr == nil {
+			assert.NoError(t, err, input)
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("got %#v, want %#v\n%s", got, want, input)
 			}
-		case got != nil || err == nil || errors.As(err, &sent) != errors.As(wantErr, &wantSent):
-			t.Errorf("%#v became %#v, %v; want %v", raw, got, err, wantErr)
-		case sent != nil && *sent != *wantSent:
-			t.Errorf("%#v became the error %v; want %v", raw, sent, wantSent)
+			return
+		}
+		assert.Equal(t, got, nil, input)
+		require.Error(t, err, input)
+		var replyErr, wantReplyErr *lockkeeper.ReplyError
+		require.Equal(t, errors.As(err, &replyErr), errors.As(wantErr, &wantReplyErr), input, err)
+		if replyErr != nil {
+			assert.Equal(t, *replyErr, *wantReplyErr, input)
 		}
 	})
 }

@@ -2,7 +2,7 @@ package goredisconn
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"net"
 	"reflect"
 	"slices"
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// options returns options with timeouts that never run out.
+// options returns options with timeouts that never expire.
 func options(to redistest.Target) *redis.Options {
 	return &redis.Options{
 		Addr: to.Addr, Username: to.User, Password: to.Password, DB: to.DB, TLSConfig: to.TLS,
@@ -39,9 +39,7 @@ func options(to redistest.Target) *redis.Options {
 func connect(t testing.TB, opts *redis.Options) *redis.Client {
 	t.Helper()
 	rdb := redis.NewClient(opts)
-	t.Cleanup(func() {
-		assert.NoError(t, rdb.Close())
-	})
+	t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
 	return rdb
 }
 
@@ -69,17 +67,20 @@ func TestReplicas(t *testing.T) {
 	redistest.ReplicaSuite(t, open)
 }
 
-// The same suite checks every way in which New makes a call end in time.
+// The options select different ways of enforcing a call's deadline.
 func TestSuite(t *testing.T) {
 	t.Parallel()
 	for name, adjust := range map[string]func(*redis.Options){
-		"default":               func(*redis.Options) {},
-		"RESP2":                 func(o *redis.Options) { o.Protocol = 2 },
-		"context timeouts on":   func(o *redis.Options) { o.ContextTimeoutEnabled = true },
-		"deadlines forbidden":   func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -2, -2 },
-		"no timeouts":           func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -1, -1 },
-		"a pool of one":         func(o *redis.Options) { o.PoolSize = 1 },
-		"many explicit retries": func(o *redis.Options) { o.MaxRetries, o.MinRetryBackoff, o.MaxRetryBackoff = 100, -1, -1 },
+		"default":             func(*redis.Options) {},
+		"RESP2":               func(o *redis.Options) { o.Protocol = 2 },
+		"context timeouts on": func(o *redis.Options) { o.ContextTimeoutEnabled = true },
+		"deadlines forbidden": func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -2, -2 },
+		"no timeouts":         func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -1, -1 },
+		"a pool of one":       func(o *redis.Options) { o.PoolSize = 1 },
+		"many explicit retries": func(o *redis.Options) {
+			o.MaxRetries = 100
+			o.MinRetryBackoff, o.MaxRetryBackoff = -1, -1
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -95,14 +96,14 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// opaque is a client of a type that New doesn't know.
-type opaque struct{ redis.UniversalClient }
+// unknownClient is a client of a type that New doesn't know.
+type unknownClient struct{ redis.UniversalClient }
 
 func TestSuiteUnknownClient(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other clients")
 	redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
-		return newUnpinged(opaque{connect(t, options(to))})
+		return newUnpinged(unknownClient{connect(t, options(to))})
 	})
 }
 
@@ -149,77 +150,79 @@ func (r *recorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 	return next
 }
 
-// A hook sees each request once, whether or not WithTimeout keeps hooks in this version of go-redis.
-func TestHooks(t *testing.T) {
+// Only some versions of go-redis keep hooks in WithTimeout.
+func TestHookSeesEachRequestOnce(t *testing.T) {
 	t.Parallel()
 	var seen recorder
-	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), ReadTimeout: time.Hour, Protocol: 2, DisableIdentity: true})
+	addr := redistest.Start(t).Addr()
+	rdb := connect(t, &redis.Options{Addr: addr, ReadTimeout: time.Hour, Protocol: 2, DisableIdentity: true})
 	rdb.AddHook(&seen)
 	conn := New(rdb)
+
 	_, err := conn.Eval(t.Context(), `return 1`, []string{"key"}, []string{"a token"})
 	require.NoError(t, err)
 	require.NoError(t, rdb.Set(t.Context(), "other", 1, 0).Err())
+
 	var names []any
 	for _, args := range seen.commands {
 		if args[0] == "eval" {
-			if args[3] != "key" || args[4] == "a token" {
-				t.Errorf("the hook saw %v; want the key, but not the arguments", args)
-			}
+			assert.Equal(t, args[3], "key")
+			assert.NotEqual(t, args[4], "a token", "hooks must not see a script's arguments")
 		}
 		if args[0] != "hello" { // only some versions show the handshake to hooks
 			names = append(names, args[0])
 		}
 	}
-	if want := []any{"eval", "set"}; !reflect.DeepEqual(names, want) {
-		t.Errorf("the hook saw %v, want %v", names, want)
-	}
-	if seen.dials != 1 {
-		t.Errorf("%d connections were made, want one for both: a single pool", seen.dials)
-	}
+	assert.SliceEqual(t, names, []any{"eval", "set"})
+	assert.Equal(t, seen.dials, 1, "the Conn must share the client's pool")
 }
 
-// New must not change how the client works for its other users.
-func TestClientStaysAsItIs(t *testing.T) {
+func TestNewDoesNotAffectOtherUsersOfTheClient(t *testing.T) {
 	t.Parallel()
-	server, bridge := redistest.Start(t), new(redistest.Bridge)
+	server := redistest.Start(t)
+	bridge := new(redistest.Bridge)
 	synctest.Test(t, func(t *testing.T) {
-		opts := &redis.Options{Addr: server.Addr(), ReadTimeout: 300 * time.Millisecond, MaxRetries: -1, Dialer: redistest.GoRedisDialer(t, redis.Version(), bridge.Dial)}
-		rdb := connect(t, opts)
+		const readTimeout = 300 * time.Millisecond
+		dial := redistest.GoRedisDialer(t, redis.Version(), bridge.Dial)
+		rdb := connect(t, &redis.Options{Addr: server.Addr(), ReadTimeout: readTimeout, MaxRetries: -1, Dialer: dial})
 		before := *rdb.Options()
+
 		conn := New(rdb)
+
 		after := *rdb.Options()
-		assert.Equal(t, before.ContextTimeoutEnabled, after.ContextTimeoutEnabled)
-		assert.Equal(t, before.MaxRetries, after.MaxRetries)
-		assert.Equal(t, before.ReadTimeout, after.ReadTimeout)
-		assert.Equal(t, before.WriteTimeout, after.WriteTimeout)
+		assert.Equal(t, after.ContextTimeoutEnabled, before.ContextTimeoutEnabled)
+		assert.Equal(t, after.MaxRetries, before.MaxRetries)
+		assert.Equal(t, after.ReadTimeout, before.ReadTimeout)
+		assert.Equal(t, after.WriteTimeout, before.WriteTimeout)
+
+		// The Conn respects a deadline.
 		bridge.DropTraffic(server.Addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		if _, err := conn.Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Eval: %v", err)
-		}
+		_, err := conn.Eval(ctx, `return 1`, nil, nil)
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+
+		// The client still ignores it, and waits for its read timeout.
 		ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		start := time.Now()
-		if err := rdb.Ping(ctx).Err(); err == nil || time.Since(start) < 200*time.Millisecond {
-			t.Errorf("PING of the client itself: %v after %s, want its own timeout", err, time.Since(start))
-		}
+		assert.Error(t, rdb.Ping(ctx).Err())
+		assert.GreaterOrEqual(t, time.Since(start), 200*time.Millisecond)
 
-		// The client's read timeout also applies to requests of the Conn.
+		// The read timeout also applies to the Conn.
 		start = time.Now()
-		_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
-		if took := time.Since(start); err == nil || took != opts.ReadTimeout {
-			t.Errorf("Eval without a deadline: %v after %s, want the client's timeout", err, took)
-		}
-		assert.NotErrorIs(t, err, context.DeadlineExceeded, "Eval without a deadline")
+		_, err = conn.Eval(t.Context(), `return 1`, nil, nil)
+		assert.Error(t, err)
+		assert.NotErrorIs(t, err, context.DeadlineExceeded)
+		assert.Equal(t, time.Since(start), readTimeout)
 	})
 }
 
-// go-redis still answers its own users after a Conn has used the same pool for requests with short deadlines.
-func TestSharedPool(t *testing.T) {
+func TestShortDeadlinesDoNotBreakSharedPool(t *testing.T) {
 	t.Parallel()
 	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), PoolSize: 2, ReadTimeout: time.Hour})
 	conn := New(rdb)
+
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -243,14 +246,14 @@ func TestTiming(t *testing.T) {
 	for name, protocol := range map[string]int{"RESP2": 2, "RESP3": 3} {
 		t.Run(name, func(t *testing.T) {
 			redistest.TimingSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
-				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial)}))
+				dial := redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial)
+				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: dial}))
 			})
 		})
 	}
 }
 
-// Types that a script can send only after redis.setresp(3) come in the form of RESP2.
-func TestRESP3Replies(t *testing.T) {
+func TestRESP3RepliesAreConvertedToRESP2(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	replies := map[string]any{
@@ -262,19 +265,24 @@ func TestRESP3Replies(t *testing.T) {
 	if !redistest.IsRedis6(t) { // its scripts can't return any other RESP3 type
 		replies[`redis.setresp(3); return {big_number = '12345678901'}`] = "12345678901"
 	}
+
 	for _, protocol := range []int{2, 3} {
 		conn := New(connect(t, &redis.Options{Addr: server.Addr(), ReadTimeout: time.Hour, Protocol: protocol}))
 		for script, want := range replies {
-			got, err := conn.Eval(t.Context(), script, nil, nil)
-			if err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("RESP%d: %s: got %#v, %v; want %#v", protocol, script, got, err, want)
-			}
+			t.Run(fmt.Sprintf("RESP%d %s", protocol, script), func(t *testing.T) {
+				got, err := conn.Eval(t.Context(), script, nil, nil)
+
+				assert.NoError(t, err)
+				if !reflect.DeepEqual(got, want) {
+					t.Errorf("got %#v, want %#v", got, want)
+				}
+			})
 		}
 	}
 }
 
-// go-redis limits a dial with its own context. The end of that is not the end of the caller's context.
-func TestDialTimeoutIsNotTheContext(t *testing.T) {
+// go-redis limits a dial with a context of its own.
+func TestDialTimeoutIsNotReportedAsCallersDeadline(t *testing.T) {
 	t.Parallel()
 	var hangs atomic.Bool
 	conn := New(connect(t, &redis.Options{
@@ -288,9 +296,11 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 		DialTimeout:   20 * time.Millisecond,
 		DialerRetries: 1,
 	}))
+
 	_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
 	assert.Error(t, err)
 	assert.NotErrorIs(t, err, context.DeadlineExceeded)
+
 	hangs.Store(true) // so that the dial timeout can't race with the caller's deadline
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
@@ -298,24 +308,27 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 	assert.ErrorIs(t, err, context.DeadlineExceeded, "Eval with a deadline")
 }
 
-// A cluster of one node: its client works, and deadlines end its calls.
-func TestCluster(t *testing.T) {
+func TestClusterClientWorksAndRespectsDeadlines(t *testing.T) {
 	t.Parallel()
 	server := redistest.StartCluster(t, 1, 0)[0]
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{server.Addr()}, ReadTimeout: time.Hour})
 	t.Cleanup(func() { _ = rdb.Close() })
 	conn := newUnpinged(rdb)
+
 	_, err := conn.Eval(t.Context(), `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"})
 	require.NoError(t, err)
+
 	var keys []string
 	for key, err := range conn.Scan(t.Context(), "*") {
 		require.NoError(t, err)
 		keys = append(keys, key)
 	}
 	assert.SliceEqual(t, keys, []string{"key"})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	assert.ErrorIs(t, conn.Listen(ctx, "news", cancel, func(string) {}), context.Canceled)
+
 	server.Pause()
 	defer server.Resume()
 	ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)

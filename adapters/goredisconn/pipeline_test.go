@@ -32,7 +32,7 @@ func (f *firewall) dial(ctx context.Context, network, addr string) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	return filteredConn{conn, f, f.dialed.Add(1)}, nil
+	return filteredConn{Conn: conn, firewall: f, number: f.dialed.Add(1)}, nil
 }
 
 func (f *firewall) dropConnections() { f.dropped.Store(f.dialed.Load()) }
@@ -61,7 +61,10 @@ func (defaultUser) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.U
 func TestEvalWaitRecoversFromDroppedConnections(t *testing.T) {
 	const idleConns, maxFailures = 8, 2
 	server := redistest.Start(t)
-	for name, credentials := range map[string]auth.StreamingCredentialsProvider{"no login": nil, "streaming credentials": defaultUser{}} {
+	for name, credentials := range map[string]auth.StreamingCredentialsProvider{
+		"no login":              nil,
+		"streaming credentials": defaultUser{},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var network firewall
@@ -146,8 +149,10 @@ func TestClusterHooksSeePipelinedRequests(t *testing.T) {
 		clusterHook, nodeHook redis.Hook
 		wantPipelines         bool
 	}{
-		"adapter":                        {wrap: adapter, wantPipelines: true},
-		"hooks handle pipelines":         {wrap: adapter, clusterHook: new(scriptCounter), nodeHook: new(scriptCounter), wantPipelines: true},
+		"adapter": {wrap: adapter, wantPipelines: true},
+		"hooks handle pipelines": {
+			wrap: adapter, clusterHook: new(scriptCounter), nodeHook: new(scriptCounter), wantPipelines: true,
+		},
 		"cluster hook ignores pipelines": {wrap: adapter, clusterHook: new(commandHook)},
 		"node hook ignores pipelines":    {wrap: adapter, nodeHook: new(commandHook)},
 		"custom Conn":                    {wrap: func(c embeddingConn) lockkeeper.Conn { return c }},
@@ -156,7 +161,8 @@ func TestClusterHooksSeePipelinedRequests(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				defer time.Sleep(time.Minute) // goroutines of go-redis may outlive its Close
 				dial := redistest.GoRedisDialer(t, redis.Version(), new(firewall).dial)
-				rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.Addr()}, Dialer: dial, PoolSize: 2 * leases})
+				addrs := []string{node.Addr()}
+				rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, Dialer: dial, PoolSize: 2 * leases})
 				defer rdb.Close()
 				if tt.clusterHook != nil {
 					rdb.AddHook(tt.clusterHook)

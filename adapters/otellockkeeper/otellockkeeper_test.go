@@ -2,7 +2,6 @@ package otellockkeeper_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -22,7 +21,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// A backend keeps the spans and metrics that it gets.
+// A backend records spans and metrics.
 type backend struct {
 	spans   *tracetest.InMemoryExporter
 	tracers *trace.TracerProvider
@@ -31,13 +30,15 @@ type backend struct {
 
 func newBackend() *backend {
 	spans := tracetest.NewInMemoryExporter()
-	return &backend{spans, trace.NewTracerProvider(trace.WithSyncer(spans)), metric.NewManualReader()}
+	tracers := trace.NewTracerProvider(trace.WithSyncer(spans))
+	return &backend{spans: spans, tracers: tracers, metrics: metric.NewManualReader()}
 }
 
 // newTrace returns a trace that reports to the backend.
 func (b *backend) newTrace(opts ...otellockkeeper.Option) *lockkeeper.Trace {
 	meters := metric.NewMeterProvider(metric.WithReader(b.metrics))
-	return otellockkeeper.NewTrace(append(opts, otellockkeeper.WithTracerProvider(b.tracers), otellockkeeper.WithMeterProvider(meters))...)
+	opts = append(opts, otellockkeeper.WithTracerProvider(b.tracers), otellockkeeper.WithMeterProvider(meters))
+	return otellockkeeper.NewTrace(opts...)
 }
 
 func newLocks(t *testing.T, server lockkeeper.Conn, trace *lockkeeper.Trace) *lockkeeper.Client {
@@ -48,8 +49,8 @@ func newLocks(t *testing.T, server lockkeeper.Conn, trace *lockkeeper.Trace) *lo
 	return locks
 }
 
-// wantSpans checks the spans that have ended since, as "name attributes status".
-func (b *backend) wantSpans(t *testing.T, want ...string) tracetest.SpanStubs {
+// requireSpans checks the spans that have ended since its last call, each formatted as "name attributes status".
+func (b *backend) requireSpans(t *testing.T, want ...string) tracetest.SpanStubs {
 	t.Helper()
 	spans := b.spans.GetSpans()
 	b.spans.Reset()
@@ -57,9 +58,7 @@ func (b *backend) wantSpans(t *testing.T, want ...string) tracetest.SpanStubs {
 	for _, s := range spans {
 		got = append(got, strings.TrimSpace(fmt.Sprintln(s.Name, encode(s.Attributes...), s.Status.Code)))
 	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got the spans\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
-	}
+	require.SliceEqual(t, got, want)
 	return spans
 }
 
@@ -68,11 +67,12 @@ func encode(attributes ...attribute.KeyValue) string {
 	return set.Encoded(attribute.DefaultEncoder())
 }
 
-// measured returns the metrics as "name{attributes}": a sum, or how many values a histogram has.
-func (b *backend) measured(t *testing.T) map[string]int64 {
+// collectMetrics returns the metrics as "name{attributes}": a sum, or how many values a histogram has.
+func (b *backend) collectMetrics(t *testing.T) map[string]int64 {
 	t.Helper()
 	var data metricdata.ResourceMetrics
 	require.NoError(t, b.metrics.Collect(t.Context(), &data))
+
 	got := make(map[string]int64)
 	for _, m := range data.ScopeMetrics[0].Metrics {
 		switch d := m.Data.(type) {
@@ -89,56 +89,56 @@ func (b *backend) measured(t *testing.T) map[string]int64 {
 	return got
 }
 
-func TestSpans(t *testing.T) {
+func TestAcquireAndReleaseCreateChildSpans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, server := newBackend(), lockkeepertest.NewMemory()
 		locks := newLocks(t, server, b.newTrace())
 		ctx, parent := b.tracers.Tracer("test").Start(t.Context(), "parent")
+
 		lease, err := locks.Mutex("orders\xff").Acquire(ctx)
 		require.NoError(t, err)
 		time.Sleep(time.Millisecond) // so that the release begins later
 		fence := lease.Fence().String()
 		require.NoError(t, lease.Release(ctx))
-		spans := b.wantSpans(t,
+
+		spans := b.requireSpans(t,
 			"lockkeeper.acquire lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset",
 			"lockkeeper.release lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset")
-		for _, s := range spans {
-			if s.Parent.SpanID() != parent.SpanContext().SpanID() || s.EndTime.Before(s.StartTime) {
-				t.Errorf("%s is from %s to %s, and its parent is %s", s.Name, s.StartTime, s.EndTime, s.Parent.SpanID())
-			}
+		for _, span := range spans {
+			assert.Equal(t, span.Parent.SpanID(), parent.SpanContext().SpanID(), span.Name)
+			assert.GreaterOrEqual(t, span.EndTime.Sub(span.StartTime), 0, span.Name)
 		}
-		if len(spans) == 2 && !spans[1].StartTime.After(spans[0].EndTime) {
-			t.Error("the release begins before the lock was there")
-		}
+		assert.Greater(t, spans[1].StartTime.Sub(spans[0].EndTime), 0, "the release must start after the acquire")
 	})
 }
 
-func TestSpansOfFailures(t *testing.T) {
+func TestHeldLockIsASpanErrorOnlyAfterWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, server := newBackend(), lockkeepertest.NewMemory()
 		locks := newLocks(t, server, b.newTrace())
 		server.Set(lockkeeper.DefaultPrefix+"orders", "another", 0)
+
 		_, err := locks.Mutex("orders").Try(t.Context())
 		require.ErrorIs(t, err, lockkeeper.ErrHeld)
 		_, err = locks.Mutex("orders", lockkeeper.WithMaxWait(200*time.Millisecond)).Acquire(t.Context())
-		require.Error(t, err, "a lock that is held was obtained")
-		spans := b.wantSpans(t,
+		require.Error(t, err)
+
+		spans := b.requireSpans(t,
 			"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Unset",
 			"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Error")
-		if len(spans) == 2 && (spans[1].Status.Code != codes.Error || spans[1].Status.Description == "") {
-			t.Errorf("the status is %+v", spans[1].Status)
-		}
+		assert.Equal(t, spans[1].Status.Code, codes.Error)
+		assert.NotEqual(t, spans[1].Status.Description, "")
 	})
 }
 
-func TestMetrics(t *testing.T) {
+func TestMetricsCountLockEvents(t *testing.T) {
 	kind := otellockkeeper.WithLockNames(func(lock string) string { return strings.TrimRight(lock, "0123456789") })
 	for name, tt := range map[string]struct {
 		opts []otellockkeeper.Option
 		kind string // as an attribute
 	}{
-		"without names": {nil, ""},
-		"with names":    {[]otellockkeeper.Option{kind}, "lockkeeper.lock.name=order"},
+		"without names": {},
+		"with names":    {opts: []otellockkeeper.Option{kind}, kind: "lockkeeper.lock.name=order"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -146,6 +146,7 @@ func TestMetrics(t *testing.T) {
 				trace := b.newTrace(tt.opts...)
 				trace.Late(time.Second)
 				locks := newLocks(t, server, trace)
+
 				var leases []*lockkeeper.Lease
 				for i := range 3 {
 					lease, err := locks.Mutex(fmt.Sprint("order", i)).Try(t.Context())
@@ -157,7 +158,8 @@ func TestMetrics(t *testing.T) {
 				require.ErrorIs(t, leases[1].Release(t.Context()), lockkeeper.ErrLost)
 				_, err := locks.Mutex("order1").Try(t.Context())
 				require.ErrorIs(t, err, lockkeeper.ErrHeld)
-				got := b.measured(t)
+
+				got := b.collectMetrics(t)
 				held := strings.TrimSuffix("error.type=held,"+tt.kind, ",")
 				for metric, want := range map[string]int64{
 					"lockkeeper.acquire.duration{" + tt.kind + "}": 3,

@@ -11,7 +11,7 @@ import (
 )
 
 // BenchmarkEvalSha compares a call of the Conn with the same call of redigo. The request is as large as
-// one that takes a lock.
+// one that acquires a lock.
 func BenchmarkEvalSha(b *testing.B) {
 	server := redistest.Start(b)
 	sha := server.Do(b, "SCRIPT", "LOAD", `return {1, ARGV[1], redis.call('TIME')[1]}`).(string)

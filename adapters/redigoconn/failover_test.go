@@ -18,24 +18,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A service is one address with a server behind it, which has a replica.
-type service struct {
+// An endpoint is a stable address in front of a primary that has one replica.
+type endpoint struct {
 	t         *testing.T
 	old, next *redistest.Server
 	addr      atomic.Value // where new connections go
 	options   []redis.DialOption
 }
 
-func startService(t *testing.T) *service {
+func startEndpoint(t *testing.T) *endpoint {
 	t.Helper()
-	atOnce := redistest.Args("--repl-diskless-sync-delay", "0")
-	s := &service{t: t, old: redistest.Start(t, atOnce), next: redistest.Start(t, atOnce)}
-	s.addr.Store(s.old.Addr())
-	follow(t, s.next, s.old)
-	return s
+	noSyncDelay := redistest.Args("--repl-diskless-sync-delay", "0")
+	e := &endpoint{t: t, old: redistest.Start(t, noSyncDelay), next: redistest.Start(t, noSyncDelay)}
+	e.addr.Store(e.old.Addr())
+	replicate(t, e.next, e.old)
+	return e
 }
 
-func follow(t *testing.T, replica, primary *redistest.Server) {
+func replicate(t *testing.T, replica, primary *redistest.Server) {
 	t.Helper()
 	replica.Do(t, "REPLICAOF", "127.0.0.1", fmt.Sprint(primary.Port()))
 	redistest.WaitFor(t, "the replica has all data", func() bool {
@@ -45,19 +45,21 @@ func follow(t *testing.T, replica, primary *redistest.Server) {
 }
 
 // promote makes the replica the server behind the address.
-func (s *service) promote() {
-	s.next.Do(s.t, "REPLICAOF", "NO", "ONE")
-	s.addr.Store(s.next.Addr())
+func (e *endpoint) promote() {
+	e.next.Do(e.t, "REPLICAOF", "NO", "ONE")
+	e.addr.Store(e.next.Addr())
 }
 
-func (s *service) dial() (redis.Conn, error) {
-	return redis.Dial("tcp", s.addr.Load().(string), s.options...)
+func (e *endpoint) dial() (redis.Conn, error) {
+	return redis.Dial("tcp", e.addr.Load().(string), e.options...)
 }
+
+const unlimitedLifetime = 0
 
 // pool returns a pool with idle connections, like that of an application.
-func (s *service) pool(idle int, lifetime time.Duration) *redis.Pool {
-	pool := &redis.Pool{MaxIdle: idle, MaxConnLifetime: lifetime, Dial: s.dial}
-	s.t.Cleanup(func() { _ = pool.Close() })
+func (e *endpoint) pool(idle int, lifetime time.Duration) *redis.Pool {
+	pool := &redis.Pool{MaxIdle: idle, MaxConnLifetime: lifetime, Dial: e.dial}
+	e.t.Cleanup(func() { _ = pool.Close() })
 	var conns []redis.Conn
 	for range idle {
 		conns = append(conns, pool.Get())
@@ -68,121 +70,136 @@ func (s *service) pool(idle int, lifetime time.Duration) *redis.Pool {
 	return pool
 }
 
-// After one refusal, all connections of the pool are replaced.
-func TestConnectionsToAReplicaAreClosed(t *testing.T) {
+func TestOneReadOnlyErrorReplacesAllPooledConnections(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	pool := s.pool(5, 0)
-	conn := New(pool)
+	const idleConns = 5
 	const write = `return redis.call('SET', KEYS[1], 1)`
+	e := startEndpoint(t)
+	pool := e.pool(idleConns, unlimitedLifetime)
+	conn := New(pool)
 	_, err := conn.Eval(t.Context(), write, []string{"key"}, nil)
 	require.NoError(t, err)
-	s.promote()
-	follow(t, s.old, s.next)
+
+	e.promote()
+	replicate(t, e.old, e.next)
+	_, err = conn.Eval(t.Context(), write, []string{"key"}, nil)
 	var reply *lockkeeper.ReplyError
-	if _, err := conn.Eval(t.Context(), write, []string{"key"}, nil); !errors.As(err, &reply) {
-		t.Errorf("error %v, want one that says that the server is a replica", err)
-	}
-	for range 2 * 5 {
+	assert.True(t, errors.As(err, &reply), "the demoted server must reject the write", err)
+
+	for range 2 * idleConns {
 		_, err := conn.Eval(t.Context(), write, []string{"key"}, nil)
-		assert.NoError(t, err, "after the refusal")
+		assert.NoError(t, err)
 	}
-	if n := pool.ActiveCount(); n != 1 {
-		t.Errorf("the pool has %d connections, want only the new one", n)
-	}
+	assert.Equal(t, pool.ActiveCount(), 1, "only the new connection may remain")
 }
 
-func TestAnswersOfReplicas(t *testing.T) {
+func TestIsFromReplica(t *testing.T) {
 	t.Parallel()
-	for line, want := range map[string]bool{
-		"READONLY You can't write against a read only replica.": true,
+	const readOnly = "READONLY You can't write against a read only replica."
+	for _, err := range []redis.Error{
+		readOnly,
 		// Redis 6.2: https://github.com/redis/redis/blob/6.2/src/scripting.c, luaRedisGenericCommand
-		"ERR Error running script (call to f_1): @user_script:1: -READONLY You can't write against a read only replica. ": true,
-		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.":                                true,
-		"LOADING Redis is loading the dataset in memory":                                                                  true,
-		"ERR unknown command 'READONLY'":                                                                                  false,
-		"NOSCRIPT No matching script.":                                                                                    false,
+		"ERR Error running script (call to f_1): @user_script:1: -" + readOnly + " ",
+		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+		"LOADING Redis is loading the dataset in memory",
 	} {
-		assert.Equal(t, isFromReplica(redis.Error(line)), want, line)
+		assert.True(t, isFromReplica(err), err)
 	}
-	if isFromReplica(nil) || isFromReplica(errors.New("READONLY is not what a server says here")) {
-		t.Error("an error that no server sent counts as one of a replica")
+
+	for _, err := range []error{
+		redis.Error("ERR unknown command 'READONLY'"),
+		redis.Error("NOSCRIPT No matching script."),
+		errors.New("READONLY is not what a server says here"),
+		nil,
+	} {
+		assert.False(t, isFromReplica(err), err)
 	}
 }
 
-// The old server still answers pings, but hand-offs look for the subscription at the new one.
-func TestSubscriptionMoves(t *testing.T) {
+// The old primary still responds to pings, but handoffs check for the subscription on the new one.
+func TestSubscriptionMovesToNewPrimary(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	s.options = []redis.DialOption{redis.DialContextFunc(new(redistest.Bridge).Dial)}
+	e := startEndpoint(t)
+	e.options = []redis.DialOption{redis.DialContextFunc(new(redistest.Bridge).Dial)}
 	synctest.Test(t, func(t *testing.T) {
-		conn := New(s.pool(2, 0))
+		conn := New(e.pool(2, unlimitedLifetime))
 		defer conn.pool.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		err := conn.Listen(ctx, "news", func() {
 			synctest.Wait() // until the old server has counted the subscription
-			s.promote()
-			s.next.Replace(s.old)
+			e.promote()
+			e.next.Replace(e.old)
 			_, _ = conn.Eval(ctx, `return redis.call('SET', KEYS[1], 1)`, []string{"key"}, nil)
 		}, func(string) {})
 		assert.ErrorIs(t, err, errMoved)
+
 		err = conn.Listen(ctx, "news", func() {
-			if n := s.next.Do(t, "PUBLISH", "news", "hello"); n != int64(1) {
-				t.Errorf("the new server has %v subscribers, want 1", n)
-			}
+			assert.Equal[any](t, e.next.Do(t, "PUBLISH", "news", "hello"), int64(1), "subscribers on the new primary")
 		}, func(string) { cancel() })
 		assert.ErrorIs(t, err, context.Canceled)
 	})
 }
 
-// Some services never count a subscription. It must not move because of that.
+// Some managed services always report zero subscribers.
 func TestUncountedSubscriptionStays(t *testing.T) {
 	t.Parallel()
 	conn := New(connect(t, redistest.Target{Addr: redistest.Start(t).Addr()}))
-	if conn.hasMoved(t.Context(), "news") {
-		t.Error("a subscription that was never counted counts as moved")
-	}
+
+	assert.False(t, conn.hasMoved(t.Context(), "news"), "a subscription that was never counted must not move")
 }
 
-// The different ways to lose the server behind an address.
 func TestFailoverBehindOneAddress(t *testing.T) {
 	t.Parallel()
 	redistest.SkipFailoverIfShort(t)
-	for name, c := range map[string]struct {
-		lifetime time.Duration
-		lose     func(s *service)
+	for name, tt := range map[string]struct {
+		connLifetime time.Duration
+		fail         func(e *endpoint)
 	}{
-		"killed": {0, func(s *service) { s.old.Kill(); s.promote() }},
-		"silent": {0, func(s *service) { s.old.Pause(); s.promote() }},
-		"demoted": {0, func(s *service) {
-			s.promote()
-			follow(s.t, s.old, s.next)
+		"killed":       {fail: func(e *endpoint) { e.old.Kill(); e.promote() }},
+		"unresponsive": {fail: func(e *endpoint) { e.old.Pause(); e.promote() }},
+		"demoted": {fail: func(e *endpoint) {
+			e.promote()
+			replicate(e.t, e.old, e.next)
 		}},
-		"still a primary for itself": {2 * time.Second, (*service).promote},
+		"split brain": {connLifetime: 2 * time.Second, fail: (*endpoint).promote},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startService(t)
-			survives(t, []*redistest.Server{s.old, s.next}, func() *redis.Pool { return s.pool(8, c.lifetime) },
-				func() { c.lose(s) }, func() *redistest.Server { return s.next })
+			e := startEndpoint(t)
+			assertRecovery(t, failover{
+				servers:    []*redistest.Server{e.old, e.next},
+				newPool:    func() *redis.Pool { return e.pool(8, tt.connLifetime) },
+				fail:       func() { tt.fail(e) },
+				newPrimary: func() *redistest.Server { return e.next },
+			})
 		})
 	}
 }
 
-// survives checks that locks survive a failover: a free lock can be taken, a lease is kept, and a
-// process that waited before gets the lock. The first of the servers is the primary.
-func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool, lose func(), primary func() *redistest.Server) {
+// A failover describes a deployment, and how it loses its primary.
+type failover struct {
+	servers    []*redistest.Server // the primary comes first
+	newPool    func() *redis.Pool
+	fail       func()
+	newPrimary func() *redistest.Server
+}
+
+// assertRecovery checks that after a failover, a free lock can be acquired, a lease is kept, and a client that
+// was already waiting receives its lock.
+func assertRecovery(t *testing.T, f failover) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var locks [2]*lockkeeper.Client
 	for i := range locks {
-		client, err := lockkeeper.New(New(pool()), lockkeeper.Config{TTL: time.Hour})
+		client, err := lockkeeper.New(New(f.newPool()), lockkeeper.Config{TTL: time.Hour})
 		require.NoError(t, err)
 		defer func() { _ = client.Close(ctx) }()
 		locks[i] = client
 	}
+
 	held, err := locks[0].Mutex("held").Acquire(ctx)
 	require.NoError(t, err)
 	waited := make(chan error, 1)
@@ -190,38 +207,42 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 		_, err := locks[1].Mutex("held").Acquire(ctx)
 		waited <- err
 	}()
-	redistest.WaitFor(t, "the waiter is in the line and subscribed, and the replicas have all of it", func() bool {
-		keys := servers[0].Do(t, "DBSIZE").(int64) // of the lock, its fence counter and its line
-		return keys > 2 && len(servers[0].Do(t, "PUBSUB", "CHANNELS").([]any)) > 0 &&
-			!slices.ContainsFunc(servers, func(s *redistest.Server) bool { return s.Do(t, "DBSIZE") != keys })
+	redistest.WaitFor(t, "the waiter is queued and subscribed, and the replicas have all keys", func() bool {
+		keys := f.servers[0].Do(t, "DBSIZE").(int64) // the lock, its fence counter and its wait queue
+		return keys > 2 && len(f.servers[0].Do(t, "PUBSUB", "CHANNELS").([]any)) > 0 &&
+			!slices.ContainsFunc(f.servers, func(s *redistest.Server) bool { return s.Do(t, "DBSIZE") != keys })
 	})
 
 	start := time.Now()
-	lose()
+	f.fail()
+
 	var free *lockkeeper.Lease
 	for err = errors.New("not asked yet"); err != nil && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		free, err = locks[1].Mutex("free").Try(ctx)
 	}
 	require.NoError(t, err, "no lock after the failover")
 	t.Logf("a free lock after %s", time.Since(start).Round(time.Millisecond))
-	if err := free.Release(ctx); err != nil && !errors.Is(err, lockkeeper.ErrLost) { // the old primary may have granted it
-		t.Error(err)
+	if err := free.Release(ctx); err != nil {
+		assert.ErrorIs(t, err, lockkeeper.ErrLost) // the old primary may have granted it
 	}
-	next := primary()
+
+	next := f.newPrimary()
 	redistest.WaitFor(t, "the waiter is subscribed at the new server", func() bool {
 		channels, _ := next.Try("PUBSUB", "CHANNELS").([]any)
 		return len(channels) > 0
 	})
 	t.Logf("a subscription after %s", time.Since(start).Round(time.Millisecond))
+
 	redistest.WaitFor(t, "the lease is renewed at the new server", func() bool {
-		attempt, cancel := context.WithTimeout(ctx, time.Second) // an old connection may be silent
+		attempt, cancel := context.WithTimeout(ctx, time.Second) // an old connection may be unresponsive
 		defer cancel()
 		_ = held.Extend(attempt, 2*time.Hour)
 		left, _ := next.Try("PTTL", lockkeeper.DefaultPrefix+"held").(int64) // Sentinel sometimes breaks connections
 		return left > time.Hour.Milliseconds()
 	})
+
 	released := time.Now()
 	assert.NoError(t, held.Release(ctx))
 	assert.NoError(t, <-waited)
-	t.Logf("a hand-off in %s", time.Since(released).Round(10*time.Microsecond))
+	t.Logf("a handoff in %s", time.Since(released).Round(10*time.Microsecond))
 }

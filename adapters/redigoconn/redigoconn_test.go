@@ -36,9 +36,7 @@ func connect(t testing.TB, to redistest.Target) *redis.Pool {
 		MaxIdle: 16,
 		Dial:    func() (redis.Conn, error) { return redis.Dial("tcp", to.Addr, options(to)...) },
 	}
-	t.Cleanup(func() {
-		assert.NoError(t, pool.Close())
-	})
+	t.Cleanup(func() { assert.NoError(t, pool.Close()) })
 	return pool
 }
 
@@ -100,13 +98,12 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// The pool still answers its other users after a Conn has used its connections for requests with short
-// deadlines.
-func TestSharedPool(t *testing.T) {
+func TestShortDeadlinesDoNotBreakSharedPool(t *testing.T) {
 	t.Parallel()
 	pool := connect(t, redistest.Target{Addr: redistest.Start(t).Addr()})
 	pool.MaxActive, pool.Wait = 2, true
 	conn := New(pool)
+
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -126,11 +123,11 @@ func TestSharedPool(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	redistest.WaitFor(t, "all connections are given back", func() bool { return pool.ActiveCount() == pool.IdleCount() })
+
+	redistest.WaitFor(t, "all connections are idle", func() bool { return pool.ActiveCount() == pool.IdleCount() })
 }
 
-// If a call ends while the pool is still dialing, the pool gets the connection.
-func TestLeftDialIsGivenBack(t *testing.T) {
+func TestAbandonedDialReturnsItsConnectionToThePool(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -142,16 +139,17 @@ func TestLeftDialIsGivenBack(t *testing.T) {
 		defer pool.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
+
 		_, err := New(pool).Eval(ctx, `return 1`, nil, nil)
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
+
 		close(dial)
 		redistest.WaitFor(t, "the pool has the connection", func() bool { return pool.IdleCount() == 1 })
 	})
 }
 
-// A request that is too large for the operating system's buffer also ends with its context, although
-// redigo has no limit for writing by default.
-func TestLargeRequestEnds(t *testing.T) {
+// The request overflows the socket buffer, and redigo has no write timeout by default.
+func TestLargeRequestRespectsDeadline(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	conn := New(connect(t, redistest.Target{Addr: server.Addr()}))
@@ -162,7 +160,9 @@ func TestLargeRequestEnds(t *testing.T) {
 	defer server.Resume()
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
+
 	_, err = conn.Eval(ctx, `return 1`, nil, []string{large})
+
 	assert.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
@@ -171,23 +171,26 @@ func TestTiming(t *testing.T) {
 	redistest.TimingSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn { return New(connect(t, to)) })
 }
 
-// The rights in docs/operations/redis-acl.md do not include PING: its refusal is an answer as well.
-func TestListenWithoutPing(t *testing.T) {
+// The permissions in docs/operations/redis-acl.md don't include PING. An error reply also proves that Redis responds.
+func TestListenWorksWithoutPingPermission(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t, redistest.Args("--user", "locks", "on", ">pw", "~*", "&*", "-@all", "+subscribe", "+pubsub|numsub"))
+	user := redistest.Args("--user", "locks", "on", ">pw", "~*", "&*", "-@all", "+subscribe", "+pubsub|numsub")
+	server := redistest.Start(t, user)
 	synctest.Test(t, func(t *testing.T) {
-		conn := New(connect(t, redistest.Target{Addr: server.Addr(), User: "locks", Password: "pw", Bridge: new(redistest.Bridge)}))
+		target := redistest.Target{Addr: server.Addr(), User: "locks", Password: "pw", Bridge: new(redistest.Bridge)}
+		conn := New(connect(t, target))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		late := time.AfterFunc(time.Hour, func() { server.Do(t, "PUBLISH", "news", "late") })
 		defer late.Stop()
+
 		err := conn.Listen(ctx, "news", func() { late.Reset(2*conn.ping + time.Second) }, func(string) { cancel() })
+
 		assert.ErrorIs(t, err, context.Canceled)
 	})
 }
 
-// If the application's own limit ends a dial, that is not the end of the caller's context.
-func TestDialTimeoutIsNotTheContext(t *testing.T) {
+func TestDialTimeoutIsNotReportedAsCallersDeadline(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		pool := &redis.Pool{DialContext: func(ctx context.Context) (redis.Conn, error) {
@@ -196,9 +199,11 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
+
 		_, err := New(pool).Eval(t.Context(), `return 1`, nil, nil)
 		assert.Error(t, err)
 		assert.NotErrorIs(t, err, context.DeadlineExceeded)
+
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		_, err = New(pool).Eval(ctx, `return 1`, nil, nil)
@@ -207,14 +212,15 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 	})
 }
 
-// The error names the field that the application forgot, or says that the pool is closed.
-func TestUnusablePools(t *testing.T) {
+func TestErrorExplainsWhyPoolIsUnusable(t *testing.T) {
 	t.Parallel()
 	closed := connect(t, redistest.Target{Addr: net.JoinHostPort("127.0.0.1", "1")})
 	require.NoError(t, closed.Close())
-	for name, pool := range map[string]*redis.Pool{"must pass Dial": {}, "closed pool": closed} {
-		_, err := New(pool).Eval(t.Context(), `return 1`, nil, nil)
-		wantText(t, err, name)
-	}
-	wantText(t, New(&redis.Pool{}).Listen(t.Context(), "news", nil, nil), "neither DialContext nor Dial")
+
+	_, err := New(closed).Eval(t.Context(), `return 1`, nil, nil)
+	assert.ErrorContains(t, err, "closed pool")
+
+	_, err = New(&redis.Pool{}).Eval(t.Context(), `return 1`, nil, nil)
+	assert.ErrorContains(t, err, "must pass Dial")
+	assert.ErrorContains(t, New(&redis.Pool{}).Listen(t.Context(), "news", nil, nil), "neither DialContext nor Dial")
 }

@@ -14,9 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// The user in docs/operations/redis-acl.md has enough rights for a client with the documented options. Without
-// DisableCache, rueidis sends CLIENT TRACKING to each server.
-func TestDocumentedUser(t *testing.T) {
+func TestDocumentedUserHasEnoughPermissions(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/operations/redis-acl.md")
 	require.NoError(t, err)
@@ -24,10 +22,13 @@ func TestDocumentedUser(t *testing.T) {
 	s := redistest.Start(t)
 	s.Do(t, strings.Fields(rule)...)
 	opts := rueidis.ClientOption{InitAddress: []string{s.Addr()}, Username: "locks", Password: "password"}
+
+	// Without DisableCache, rueidis sends CLIENT TRACKING to each server.
 	if client, err := rueidis.NewClient(opts); err == nil {
 		client.Close()
-		t.Error("the option is not needed any more: remove it from the docs")
+		t.Error("got no error without DisableCache, want one; if the option is obsolete, remove it from the docs")
 	}
+
 	opts.DisableCache = true
 	locks, err := lockkeeper.New(New(connect(t, opts)), lockkeeper.Config{})
 	require.NoError(t, err)

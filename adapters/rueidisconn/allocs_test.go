@@ -6,8 +6,8 @@ import (
 	"context"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The Conn adds no allocation to those of rueidis. The race detector would make the counts vary, because it drops
@@ -18,19 +18,22 @@ func TestCallAllocatesNothing(t *testing.T) {
 	opts := options(redistest.Target{Addr: server.Addr()})
 	opts.PipelineMultiplex = -1 // further connections would be made during the count
 	client := connect(t, opts)
-	conn, keys := New(client), []string{"{orders}"}
-	ctx := context.Background() // with a context that can end, a pause of the machine would move the call to a goroutine
+	conn := New(client)
+	keys := []string{"{orders}"}
+	ctx := context.Background() // with a cancelable context, a stall of the host would move the call to a goroutine
+
 	raw := fewestAllocs(func() {
-		err := client.Do(ctx, client.B().Evalsha().Sha1(sha).Numkeys(1).Key(keys...).Build()).Error()
-		require.NoError(t, err)
+		if err := client.Do(ctx, client.B().Evalsha().Sha1(sha).Numkeys(1).Key(keys...).Build()).Error(); err != nil {
+			t.Fatal(err)
+		}
 	})
 	adapted := fewestAllocs(func() {
-		_, err := conn.EvalSha(ctx, sha, keys, nil)
-		require.NoError(t, err)
+		if _, err := conn.EvalSha(ctx, sha, keys, nil); err != nil {
+			t.Fatal(err)
+		}
 	})
-	if adapted != raw {
-		t.Errorf("a call allocates %v times through the Conn, and %v times through rueidis", adapted, raw)
-	}
+
+	assert.Equal(t, adapted, raw)
 }
 
 // fewestAllocs counts several times, because a count includes what other goroutines allocate.

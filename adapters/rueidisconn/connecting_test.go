@@ -16,9 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// An answer on the first connection of a client does not prove that its others are open. A call that meets one
-// while it connects waits without its context, see _pipe in https://github.com/redis/rueidis/blob/v1.0.80/mux.go.
-func TestDeadlineBesideAConnectingCall(t *testing.T) {
+// A reply on a client's first connection does not prove that the others are open. A call that picks one while it is
+// being dialed ignores its context. See _pipe in https://github.com/redis/rueidis/blob/v1.0.80/mux.go.
+func TestCallRespectsDeadlineWhileAnotherCallDials(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -36,19 +36,21 @@ func TestDeadlineBesideAConnectingCall(t *testing.T) {
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		time.Sleep(time.Millisecond)
+
 		for _, limit := range []time.Duration{time.Second, 100 * time.Millisecond} {
 			for range 40 {
 				calls.Go(func() {
 					ctx, cancel := context.WithTimeout(t.Context(), limit)
 					defer cancel()
 					start := time.Now()
-					_, _ = conn.Eval(ctx, "return 1", []string{"key"}, nil) // only those on the first connection succeed
+					_, _ = conn.Eval(ctx, "return 1", []string{"key"}, nil) // succeeds only on the first connection
 					assert.LessOrEqual(t, time.Since(start), limit)
 				})
 			}
 			synctest.Wait()
 		}
+
 		calls.Wait()
-		time.Sleep(time.Minute) // the calls that were left behind end
+		time.Sleep(time.Minute) // lets the abandoned calls end
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -20,6 +21,7 @@ func TestFreeMutexAllocatesLittle(t *testing.T) {
 	require.NoError(t, err)
 	defer locks.Close(context.Background())
 	mutex := locks.Mutex("orders")
+
 	allocs := fewestAllocs(func() {
 		lease, err := mutex.Acquire(t.Context())
 		if err != nil { // require would add allocations of its own
@@ -29,7 +31,6 @@ func TestFreeMutexAllocatesLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if allocs > 12 {
-		t.Errorf("taking and releasing a free mutex allocates %v times, want at most 12", allocs)
-	}
+
+	assert.LessOrEqual(t, allocs, 12)
 }

@@ -18,29 +18,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// After the server was a replica for a while, requests use a connection that the application's client
-// does not know. lockkeeper.Client.Close closes it, without waiting until it has been idle.
-func TestOwnConnectionEndsWithTheClient(t *testing.T) {
+// Once the server has been a replica, requests use a fallback connection that the application's client doesn't
+// manage. Closing the Lockkeeper client must close it without waiting for its idle timeout.
+func TestClientCloseClosesFallbackConnection(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	conn := New(connect(t, rueidis.ClientOption{InitAddress: []string{s.Addr()}}))
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
 	require.NoError(t, err)
+
 	s.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.StartKilled(t).Port()))
-	if lease, err := locks.Mutex("orders").Try(t.Context()); err == nil {
-		t.Fatalf("a replica has granted %v", lease)
-	}
+	_, err = locks.Mutex("orders").Try(t.Context())
+	require.Error(t, err, "a replica must not grant locks")
 	s.Do(t, "REPLICAOF", "NO", "ONE")
 	lease, err := locks.Mutex("orders").Acquire(t.Context())
 	require.NoError(t, err)
-	require.True(t, conn.fallback.isOpen(), "there is no own connection: the test can't check anything")
+	require.True(t, conn.fallback.isOpen(), "the setup must open the fallback connection")
+
 	assert.NoError(t, lease.Release(t.Context()))
 	assert.NoError(t, locks.Close(t.Context()))
+
 	assert.False(t, conn.fallback.isOpen(), "the connection is still open after Close")
 }
 
-// Rueidis pings an idle connection. If the ping gets no reply within ConnWriteTimeout, it closes the connection and fails
-// all requests on it, however recent. See backgroundPing in https://github.com/redis/rueidis/blob/v1.0.80/pipe.go.
+// Rueidis pings an idle connection. If the ping gets no reply within ConnWriteTimeout, it closes the connection and
+// fails all requests on it, however recent.
+// See backgroundPing in https://github.com/redis/rueidis/blob/v1.0.80/pipe.go.
 func TestTryRetriesAfterKeepAliveTimeout(t *testing.T) {
 	t.Parallel()
 	const keepAlive, writeTimeout = time.Second, 10 * time.Second
@@ -60,7 +63,9 @@ func TestTryRetriesAfterKeepAliveTimeout(t *testing.T) {
 				var dials atomic.Int32
 				conn := New(connect(t, rueidis.ClientOption{
 					InitAddress: []string{server.Addr()}, ForceSingleClient: true, PipelineMultiplex: -1,
-					AlwaysPipelining: tt.pipelining, Dialer: net.Dialer{KeepAlive: keepAlive}, ConnWriteTimeout: writeTimeout,
+					AlwaysPipelining: tt.pipelining,
+					Dialer:           net.Dialer{KeepAlive: keepAlive},
+					ConnWriteTimeout: writeTimeout,
 					DialCtxFn: func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
 						if dials.Add(1) == 1 {
 							return oldLink.Dial(ctx, "tcp", addr)

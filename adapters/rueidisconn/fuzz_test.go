@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"reflect"
@@ -16,19 +17,20 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A parrot is a server that answers each script with the text in say, and everything else with OK.
-type parrot struct{ say chan string }
+// A mockServer responds to each script with the next of its replies, and to other commands with OK.
+type mockServer struct{ replies chan string }
 
-// dial returns a connection to it.
-func (p *parrot) dial(context.Context, string, *net.Dialer, *tls.Config) (net.Conn, error) {
+func (s *mockServer) dial(context.Context, string, *net.Dialer, *tls.Config) (net.Conn, error) {
 	ours, theirs := net.Pipe()
-	go p.serve(ours) // ends with the connection
+	go s.serve(ours) // ends with the connection
 	return theirs, nil
 }
 
-func (p *parrot) serve(conn net.Conn) {
+func (s *mockServer) serve(conn net.Conn) {
 	defer conn.Close()
 	r := bufio.NewReader(conn)
 	for {
@@ -36,14 +38,14 @@ func (p *parrot) serve(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		answer := "+OK\r\n"
+		response := "+OK\r\n"
 		switch strings.ToUpper(command[0]) {
 		case "HELLO":
-			answer = "%1\r\n$5\r\nproto\r\n:3\r\n"
+			response = "%1\r\n$5\r\nproto\r\n:3\r\n"
 		case "EVALSHA":
-			answer = <-p.say
+			response = <-s.replies
 		}
-		if _, err := io.WriteString(conn, answer); err != nil {
+		if _, err := io.WriteString(conn, response); err != nil {
 			return
 		}
 	}
@@ -57,6 +59,7 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 		}
 		return strconv.Atoi(strings.TrimSpace(line[1:]))
 	}
+
 	n, err := number()
 	if err != nil {
 		return nil, err
@@ -76,10 +79,10 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 	return command, nil
 }
 
-// A grower makes replies as they are on the wire, and for each the expected result.
-type grower struct{ bytes []byte }
+// A replyGenerator turns fuzz input into a RESP3 reply, and the expected result of converting it.
+type replyGenerator struct{ bytes []byte }
 
-func (g *grower) byte() byte {
+func (g *replyGenerator) nextByte() byte {
 	if len(g.bytes) == 0 {
 		return 0
 	}
@@ -90,10 +93,10 @@ func (g *grower) byte() byte {
 
 func bulk(kind, s string) string { return kind + strconv.Itoa(len(s)) + "\r\n" + s + "\r\n" }
 
-func (g *grower) grow(depth int) (sent string, want any, err error) {
-	n := int64(g.byte())
+func (g *replyGenerator) generate(depth int) (sent string, want any, err error) {
+	n := int64(g.nextByte())
 	digits := strconv.FormatInt(n, 10)
-	switch kind := g.byte() % 14; {
+	switch kind := g.nextByte() % 14; {
 	case kind == 1:
 		return ":" + strconv.FormatInt(n<<55-n, 10) + "\r\n", n<<55 - n, nil
 	case kind == 2:
@@ -113,7 +116,7 @@ func (g *grower) grow(depth int) (sent string, want any, err error) {
 	case kind == 9:
 		return "+" + digits + "\r\n", digits, nil
 	case kind == 10 && depth < 4: // one pair: a map has no order
-		value, wantValue, err := g.grow(depth + 1)
+		value, wantValue, err := g.generate(depth + 1)
 		return "%1\r\n" + bulk("$", digits) + value, []any{digits, wantValue}, err
 	case kind == 11 && depth < 4:
 		return g.array("~", int(n%6), depth)
@@ -123,20 +126,21 @@ func (g *grower) grow(depth int) (sent string, want any, err error) {
 	return "_\r\n", nil, nil
 }
 
-func (g *grower) array(kind string, n, depth int) (sent string, want any, first error) {
+func (g *replyGenerator) array(kind string, n, depth int) (sent string, want any, first error) {
 	wants := make([]any, n)
 	sent = kind + strconv.Itoa(n) + "\r\n"
 	for i := range wants {
-		one, wanted, err := g.grow(depth + 1)
-		if sent, wants[i] = sent+one, wanted; first == nil {
+		item, wantItem, err := g.generate(depth + 1)
+		sent += item
+		wants[i] = wantItem
+		if first == nil {
 			first = err
 		}
 	}
 	return sent, wants, first
 }
 
-// FuzzReply: every reply becomes nil, int64, string or a list of these, without a loss, or the error
-// that it contains.
+// Every reply converts losslessly to nil, int64, string or a list of these, or else to the error that it contains.
 func FuzzReply(f *testing.F) {
 	f.Add([]byte{5, 13, 1, 1, 2, 2, 3, 4, 9, 5, 8, 6})            // one of each
 	f.Add([]byte{3, 13, 2, 12, 1, 7, 0, 8, 1, 2})                 // an error inside
@@ -144,30 +148,36 @@ func FuzzReply(f *testing.F) {
 	f.Add([]byte{255, 1})                                         // a large number
 	f.Add([]byte{4, 3, 'a', '\r', '\n', 0xff, 0})                 // bytes
 	f.Add([]byte{1, 12, 1, 13, 1, 12, 1, 13, 1, 12, 1, 12, 1, 4}) // deep
-	p := &parrot{make(chan string, 1)}
+
+	server := &mockServer{make(chan string, 1)}
 	client, err := rueidis.NewClient(rueidis.ClientOption{
-		InitAddress: []string{"parrot:1"}, DisableCache: true, PipelineMultiplex: -1,
-		DialCtxFn: p.dial,
+		InitAddress: []string{"mock:1"}, DisableCache: true, PipelineMultiplex: -1,
+		DialCtxFn: server.dial,
 	})
-	if err != nil {
-		f.Fatal(err)
-	}
+	require.NoError(f, err)
 	f.Cleanup(client.Close)
 	conn := New(client)
+
 	f.Fuzz(func(t *testing.T, data []byte) {
-		sent, want, wantErr := (&grower{data}).grow(0)
+		sent, want, wantErr := (&replyGenerator{data}).generate(0)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		p.say <- sent
+		server.replies <- sent
+		input := fmt.Sprintf("input: %q", sent)
+
 		got, err := conn.EvalSha(ctx, "sha", nil, nil)
-		var reply, wantReply *lockkeeper.ReplyError
-		switch errors.As(wantErr, &wantReply); {
-		case wantErr == nil:
-			if err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("%q became %#v, %v; want %#v", sent, got, err, want)
+
+		if wantErr == nil {
+			assert.NoError(t, err, input)
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("got %#v, want %#v\n%s", got, want, input)
 			}
-		case got != nil || !errors.As(err, &reply) || *reply != *wantReply:
-			t.Errorf("%q became %#v, %v; want %v", sent, got, err, wantErr)
+			return
 		}
+		assert.Equal(t, got, nil, input)
+		var replyErr, wantReplyErr *lockkeeper.ReplyError
+		require.True(t, errors.As(wantErr, &wantReplyErr), input, wantErr)
+		require.True(t, errors.As(err, &replyErr), input, err)
+		assert.Equal(t, *replyErr, *wantReplyErr, input)
 	})
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// options returns options with timeouts that never run out.
+// options returns options with timeouts that never expire.
 func options(to redistest.Target) rueidis.ClientOption {
 	return rueidis.ClientOption{
 		InitAddress:      []string{to.Addr},
@@ -107,36 +107,36 @@ func TestLocksOnACluster(t *testing.T) {
 	redistest.ClusterSuite(t, openBridged)
 }
 
-// Many subscriptions must not use up the client's limit for dedicated connections.
-func TestListenGivesBack(t *testing.T) {
+func TestListenReturnsItsDedicatedConnection(t *testing.T) {
 	t.Parallel()
 	opts := options(redistest.Target{Addr: redistest.Start(t).Addr()})
 	opts.BlockingPoolSize = 1
 	conn := New(connect(t, opts))
+
 	for range 5 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		require.ErrorIs(t, conn.Listen(ctx, "news", cancel, func(string) {}), context.Canceled)
 	}
 }
 
-// An error that the server sends while rueidis connects is returned unchanged, too.
-func TestErrorWhileConnecting(t *testing.T) {
+func TestHandshakeErrorIsReturnedAsReplyError(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--user", "worker", "on", ">pw", "~*", "&*", "+@all"))
 	proxy := redistest.NewProxy(t, server.Addr())
 	conn := New(connect(t, options(redistest.Target{Addr: proxy.Addr(), User: "worker", Password: "pw"})))
+
 	server.Do(t, "ACL", "SETUSER", "worker", "resetpass", ">other")
 	proxy.ResetConnections()
 	var reply *lockkeeper.ReplyError
-	redistest.WaitFor(t, "the server refuses", func() bool {
+	redistest.WaitFor(t, "the server rejects the password", func() bool {
 		_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
 		return errors.As(err, &reply)
 	})
+
 	assert.Equal(t, reply.Code, "WRONGPASS", reply)
 }
 
-// Types that a script can send only after redis.setresp(3) come in the form of RESP2.
-func TestRESP3Replies(t *testing.T) {
+func TestRESP3RepliesAreConvertedToRESP2(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	replies := map[string]any{
@@ -149,23 +149,28 @@ func TestRESP3Replies(t *testing.T) {
 		replies[`redis.setresp(3); return {big_number = '12345678901'}`] = "12345678901"
 		replies[`redis.setresp(3); return {verbatim_string = {format = 'txt', string = 'as it is'}}`] = "as it is"
 	}
-	for _, resp2 := range []bool{false, true} {
+
+	for protocol, resp2 := range map[string]bool{"RESP2": true, "RESP3": false} {
 		opts := options(redistest.Target{Addr: server.Addr()})
 		opts.AlwaysRESP2, opts.DisableCache = resp2, resp2
 		conn := New(connect(t, opts))
 		for script, want := range replies {
-			got, err := conn.Eval(t.Context(), script, nil, nil)
-			if err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("RESP2 %t: %s: got %#v, %v; want %#v", resp2, script, got, err, want)
-			}
+			t.Run(protocol+" "+script, func(t *testing.T) {
+				got, err := conn.Eval(t.Context(), script, nil, nil)
+
+				assert.NoError(t, err)
+				if !reflect.DeepEqual(got, want) {
+					t.Errorf("got %#v, want %#v", got, want)
+				}
+			})
 		}
 	}
 }
 
-// A cluster of one primary and one replica: its client works, and finds every key once.
-func TestCluster(t *testing.T) {
+func TestClusterClientWorksAndRespectsDeadlines(t *testing.T) {
 	t.Parallel()
-	nodes := redistest.StartCluster(t, 1, 1, redistest.Args("--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"))
+	fastSync := redistest.Args("--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1")
+	nodes := redistest.StartCluster(t, 1, 1, fastSync)
 	primary, replica := nodes[0], nodes[1]
 	replica.Do(t, "CLUSTER", "REPLICATE", primary.Do(t, "CLUSTER", "MYID").(string))
 	redistest.WaitFor(t, "the replica is known", func() bool {
@@ -175,20 +180,23 @@ func TestCluster(t *testing.T) {
 	conn := New(connect(t, options(redistest.Target{Addr: primary.Addr()})))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	_, err := conn.Eval(ctx, `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"})
 	require.NoError(t, err)
-	if n := len(conn.client.Nodes()); n != 2 {
-		t.Fatalf("the client knows %d nodes, want 2", n)
-	}
+	require.Equal(t, len(conn.client.Nodes()), len(nodes))
+
+	// Scan finds the key once, although the client also knows the replica.
 	var keys []string
 	for key, err := range conn.Scan(ctx, "*") {
 		require.NoError(t, err)
 		keys = append(keys, key)
 	}
 	assert.SliceEqual(t, keys, []string{"key"})
+
 	listened, cancel := context.WithCancel(ctx)
 	defer cancel()
 	assert.ErrorIs(t, conn.Listen(listened, "news", cancel, func(string) {}), context.Canceled)
+
 	primary.Pause()
 	defer primary.Resume()
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
