@@ -9,27 +9,29 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// From the same random state, a script for several locks must produce the same replies and keys as one request per lock.
+// From the same random state, a multi-lock script must produce the same replies and keys as one request per lock.
 func TestBatchesAgreeWithSingleRequests(t *testing.T) {
 	t.Parallel()
+	type redis = *frozenServer
 	for name, tt := range map[string]struct {
 		draw    func(*rand.Rand) []lockproto.Acquire
-		batched func(*frozenServer, []lockproto.Acquire) []any // a nil reply means that the script skipped the lock
-		single  func(*frozenServer, lockproto.Acquire) any
+		batched func(redis, []lockproto.Acquire) []any // a nil reply means that the script skipped the lock
+		single  func(redis, lockproto.Acquire) any
 	}{
-		"acquire_batch": {drawBatch, (*frozenServer).acquireBatch, (*frozenServer).acquireOne},
-		"release_batch": {drawBatch, (*frozenServer).releaseBatch, (*frozenServer).releaseOne},
-		"acquireall":    {drawMultiLock, (*frozenServer).acquireAll, (*frozenServer).acquireFence},
-		"releaseall":    {drawMultiLock, (*frozenServer).releaseAll, (*frozenServer).releaseOne},
-		"renew":         {drawMultiLock, (*frozenServer).renewAll, (*frozenServer).renewOne},
-		"renew_shared":  {drawSlots, (*frozenServer).renewAll, (*frozenServer).renewOne},
+		"acquire_batch": {draw: drawBatch, batched: redis.acquireBatch, single: redis.acquireOne},
+		"release_batch": {draw: drawBatch, batched: redis.releaseBatch, single: redis.releaseOne},
+		"acquireall":    {draw: drawMultiLock, batched: redis.acquireAll, single: redis.acquireFence},
+		"releaseall":    {draw: drawMultiLock, batched: redis.releaseAll, single: redis.releaseOne},
+		"renew":         {draw: drawMultiLock, batched: redis.renewAll, single: redis.renewOne},
+		"renew_shared":  {draw: drawSlots, batched: redis.renewAll, single: redis.renewOne},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := &frozenServer{server: start(t), frozen: make(map[*script.Script]*script.Script)}
+			s := &frozenServer{realRedis: startRedis(t), frozen: make(map[*script.Script]*script.Script)}
 			for _, seed := range testcost.Seeds(t, 150) {
 				calls := tt.draw(rand.New(rand.NewPCG(seed, 1)))
 				sendRemaining := func(replies []any) string {
@@ -40,13 +42,13 @@ func TestBatchesAgreeWithSingleRequests(t *testing.T) {
 					}
 					return fmt.Sprint("replies: ", replies, "\n", s.send(lockproto.Request{Script: dumpKeys}))
 				}
+
 				s.reset(seed)
 				batched := sendRemaining(tt.batched(s, calls))
 				s.reset(seed)
 				single := sendRemaining(make([]any, len(calls)))
-				if batched != single {
-					t.Fatalf("seed %d\nbatched %s\n\nsingle %s", seed, batched, single)
-				}
+
+				require.Equal(t, batched, single, fmt.Sprint("seed ", seed))
 			}
 		})
 	}
@@ -78,7 +80,8 @@ for i, key in ipairs(redis.call('KEYS', '*')) do
   local items = kind == 'string' and {redis.call('GET', key)}
     or kind == 'hash' and redis.call('HGETALL', key)
     or redis.call('ZRANGE', key, 0, -1, 'WITHSCORES')
-  lines[i] = key .. ' (' .. (ttl < 0 and 'no TTL' or math.floor(ttl / 3600 + 0.5) .. 'h') .. ') ' .. table.concat(items, ' ')
+  local hours = ttl < 0 and 'no TTL' or math.floor(ttl / 3600 + 0.5) .. 'h'
+  lines[i] = key .. ' (' .. hours .. ') ' .. table.concat(items, ' ')
 end
 table.sort(lines)
 return table.concat(lines, '\n')`)
@@ -95,7 +98,8 @@ func drawMultiLock(rng *rand.Rand) (calls []lockproto.Acquire) {
 	notAfter := frozenMicros + oneOf[int64](rng, -1, 0, 1, 1, 1)
 	for _, i := range rng.Perm(len(lockNames))[:oneOf(rng, 2, 3)] {
 		calls = append(calls, lockproto.Acquire{
-			Keys: mutex(lockNames[i]), Owner: oneOf(rng, ann, bob), TTL: oneOf(rng, hour, day), Label: oneOf(rng, "x", "y"), NotAfter: notAfter,
+			Keys: mutex(lockNames[i]), Owner: oneOf(rng, ann, bob), TTL: oneOf(rng, hour, day),
+			Label: oneOf(rng, "x", "y"), NotAfter: notAfter,
 		})
 	}
 	return calls
@@ -109,11 +113,12 @@ func drawBatch(rng *rand.Rand) []lockproto.Acquire {
 		rival.Owner = oneOf(rng, cyd, rival.Owner)
 		calls = append(calls, rival)
 	}
-	place := oneOf(rng, "", queuePosition)
+
+	position := oneOf(rng, "", queuePosition)
 	for i := range calls {
 		calls[i].TTL = calls[0].TTL
 		calls[i].Label = calls[0].Label
-		calls[i].Position = place
+		calls[i].Position = position
 	}
 	return calls
 }
@@ -130,7 +135,7 @@ func drawSlots(rng *rand.Rand) []lockproto.Acquire {
 
 // A frozenServer is a real Redis whose scripts see a fixed time.
 type frozenServer struct {
-	*server
+	*realRedis
 	frozen map[*script.Script]*script.Script
 }
 
@@ -139,7 +144,7 @@ func (s *frozenServer) send(r lockproto.Request) any {
 		s.frozen[r.Script] = script.New(freezeTime + r.Script.Source())
 	}
 	r.Script = s.frozen[r.Script]
-	return s.server.send(r)
+	return s.realRedis.send(r)
 }
 
 func (s *frozenServer) command(args ...string) { must(s.conn.Do(s.t.Context(), args...)) }
@@ -149,10 +154,12 @@ func (s *frozenServer) reset(seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	s.command("FLUSHDB")
 	s.command("SET", "now", strconv.Itoa(frozenSeconds-1))
+
+	ttl := lockproto.MillisOf(2 * time.Hour)
 	for _, name := range lockNames {
 		acquire := func(keys *lockproto.Keys, owners ...string) {
 			for _, owner := range owners {
-				s.acquireOne(lockproto.Acquire{Keys: keys, Owner: owner, TTL: lockproto.MillisOf(2 * time.Hour), Position: queuePosition})
+				s.acquireOne(lockproto.Acquire{Keys: keys, Owner: owner, TTL: ttl, Position: queuePosition})
 			}
 		}
 		switch rng.IntN(12) { // otherwise the lock was never used
@@ -168,9 +175,11 @@ func (s *frozenServer) reset(seed uint64) {
 		case 6:
 			s.command(oneOf(rng, []string{"SET", name, "foreign"}, []string{"HSET", name, "foreign", "1"})...)
 		case 7, 8, 9: // free, with a fence counter that may be ahead of the clock
-			s.command("SET", "{"+name+"}:lk-fence", fmt.Sprint(frozenMicros+oneOf(rng, -1, 0, 2*time.Hour.Microseconds())))
+			counter := frozenMicros + oneOf(rng, -1, 0, 2*time.Hour.Microseconds())
+			s.command("SET", "{"+name+"}:lk-fence", fmt.Sprint(counter))
 		}
 	}
+
 	s.command("SET", "now", strconv.Itoa(frozenSeconds))
 }
 
@@ -192,28 +201,27 @@ func (s *frozenServer) acquireFence(a lockproto.Acquire) any {
 	return must(lockproto.ReadAcquire(s.acquireOne(a), a.Keys)).Fence
 }
 
-func encodeEach(calls []lockproto.Acquire, encode func(lockproto.Acquire) lockproto.Request) (keys []string, args [][]string) {
+func encodeEach(calls []lockproto.Acquire, encode func(lockproto.Acquire) lockproto.Request) []lockproto.Request {
+	var requests []lockproto.Request
 	for _, call := range calls {
-		r := encode(call)
-		keys = append(keys, r.Keys...)
-		args = append(args, r.Args)
+		requests = append(requests, encode(call))
 	}
-	return keys, args
+	return requests
 }
 
 func (s *frozenServer) acquireBatch(calls []lockproto.Acquire) []any {
-	keys, args := encodeEach(calls, encodeAcquire)
-	return s.send(lockproto.Request{Script: scripts.AcquireBatch, Keys: keys, Args: lockproto.PackAcquires(args)}).([]any)
+	return s.send(batchOf(scripts.AcquireBatch, lockproto.PackAcquires, encodeEach(calls, encodeAcquire)...)).([]any)
 }
 
 func (s *frozenServer) releaseBatch(calls []lockproto.Acquire) []any {
-	keys, args := encodeEach(calls, encodeRelease)
-	return s.send(lockproto.Request{Script: scripts.ReleaseBatch, Keys: keys, Args: lockproto.PackReleases(args)}).([]any)
+	return s.send(batchOf(scripts.ReleaseBatch, lockproto.PackReleases, encodeEach(calls, encodeRelease)...)).([]any)
 }
 
 func (s *frozenServer) acquireAll(calls []lockproto.Acquire) []any {
-	all := lockproto.AcquireAll{Count: len(calls), NotAfter: calls[0].NotAfter, Lock: func(i int) lockproto.Acquire { return calls[i] }}
+	lock := func(i int) lockproto.Acquire { return calls[i] }
+	all := lockproto.AcquireAll{Count: len(calls), NotAfter: calls[0].NotAfter, Lock: lock}
 	reply := lockproto.ReadAcquireAll(s.send(all.Encode(scripts)), len(calls))
+
 	fences := make([]any, len(calls))
 	if reply.IsGranted {
 		for i := range fences {
@@ -224,8 +232,10 @@ func (s *frozenServer) acquireAll(calls []lockproto.Acquire) []any {
 }
 
 func (s *frozenServer) releaseAll(calls []lockproto.Acquire) []any {
-	all := lockproto.ReleaseAll{Count: len(calls), Lock: func(i int) (*lockproto.Keys, string) { return calls[i].Keys, calls[i].Owner }}
+	lock := func(i int) (*lockproto.Keys, string) { return calls[i].Keys, calls[i].Owner }
+	all := lockproto.ReleaseAll{Count: len(calls), Lock: lock}
 	reply := must(lockproto.ReadReleaseAll(s.send(all.Encode()), len(calls)))
+
 	replies := make([]any, len(calls))
 	for i := range replies {
 		if reply.IsReleased(i) {

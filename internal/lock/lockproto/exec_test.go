@@ -1,7 +1,6 @@
 package lockproto_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
@@ -10,18 +9,24 @@ import (
 )
 
 func TestExecRunsOnlyUnderAllHolds(t *testing.T) {
-	s := start(t)
-	holds := []lockproto.Hold{s.take(mutex("a"), ann), s.take(shared("b"), annOf2)}
+	const maxWords = 15
+	const headerWords = 3 // EVALSHA, the digest and the number of keys
+	s := startRedis(t)
+	holds := []lockproto.Hold{s.mustAcquire(mutex("a"), ann), s.mustAcquire(shared("b"), annOf2)}
 	exec := func(command string, args ...string) lockproto.ExecReply {
-		request := lockproto.Exec{Holds: holds, Command: command, Key: "list", Args: args, MaxWords: 15}.Encode()
-		assert.LessOrEqual(t, 3+len(request.Keys)+len(request.Args), 15)
+		request := lockproto.Exec{Holds: holds, Command: command, Key: "list", Args: args, MaxWords: maxWords}.Encode()
+		assert.LessOrEqual(t, headerWords+len(request.Keys)+len(request.Args), maxWords, command)
 		return must(lockproto.ReadExec(s.send(request), len(holds)))
 	}
-	want(t, "a long command", exec("RPUSH", "1:", "", "c", "d"), lockproto.ExecReply{Result: int64(4)})
-	if reply := exec("INCR"); !reply.IsRefused || !strings.Contains(reply.Refusal, "WRONGTYPE") {
-		t.Errorf("INCR of a list: %+v", reply)
-	}
+
+	items := []string{"1:", "", "c", "d"} // too many for maxWords, unless they are packed
+	assert.Equal(t, exec("RPUSH", items...), lockproto.ExecReply{Result: int64(len(items))})
+
+	rejected := exec("INCR")
+	assert.True(t, rejected.IsRefused, rejected)
+	assert.Contains(t, rejected.Refusal, "WRONGTYPE")
+
 	holds[1].Fence++
-	want(t, "another fence", exec("DEL"), lockproto.ExecReply{IsLost: true, LostIndex: 1})
-	want(t, "the list", script.Texts(s.Do(t, "LRANGE", "list", "0", "-1")), []string{"1:", "", "c", "d"})
+	assert.Equal(t, exec("DEL"), lockproto.ExecReply{IsLost: true, LostIndex: 1})
+	assert.SliceEqual(t, script.Texts(s.Do(t, "LRANGE", "list", "0", "-1")), items)
 }

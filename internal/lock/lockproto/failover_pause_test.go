@@ -15,21 +15,27 @@ import (
 func TestPauseKeyIsInTheSlotOfItsLock(t *testing.T) {
 	pausing := lockproto.Load(lockproto.Settings{Prefix: "p:", FenceTTL: time.Hour, FailoverPause: time.Hour})
 	request := lockproto.Acquire{Keys: mutex("p:a"), Owner: ann, TTL: hour}.Encode(pausing)
-	last := request.Keys[len(request.Keys)-1]
-	want(t, "IsPauseKey", lockproto.IsPauseKey(last), true)
-	want(t, "the slot", script.Slot(last), script.Slot("p:a"))
-	want(t, "a new server", must(lockproto.ReadAcquire(start(t).send(request), mutex("p:a"))).Outcome, lockproto.Paused)
+
+	pauseKey := request.Keys[len(request.Keys)-1]
+	assert.True(t, lockproto.IsPauseKey(pauseKey), pauseKey)
+	assert.Equal(t, script.Slot(pauseKey), script.Slot("p:a"))
+
+	reply := must(lockproto.ReadAcquire(startRedis(t).send(request), mutex("p:a")))
+	assert.Equal(t, reply.Outcome, lockproto.Paused, "a new server must start with a pause")
+}
+
+var pauseOnOneServer = lockproto.Settings{
+	Prefix: "p:", FenceTTL: time.Hour, FailoverPause: time.Hour, HasOneAddress: true,
 }
 
 func TestBatchRespectsThePause(t *testing.T) {
-	s := start(t)
-	pausing := lockproto.Load(lockproto.Settings{Prefix: "p:", FenceTTL: time.Hour, FailoverPause: time.Hour, HasOneAddress: true})
+	s := startRedis(t)
+	pausing := lockproto.Load(pauseOnOneServer)
 	a := lockproto.Acquire{Keys: mutex("p:a"), Owner: ann, TTL: hour, NotAfter: 9e15}.Encode(pausing)
 	b := lockproto.Acquire{Keys: mutex("p:b"), Owner: bob, TTL: hour, NotAfter: 9e15}.Encode(pausing)
 	keys := slices.Concat(a.Keys, b.Keys)
 	acquire := func(step string, outcome lockproto.Outcome, held int64) {
-		batch := lockproto.Request{Script: pausing.AcquireBatch, Keys: keys, Args: lockproto.PackAcquires([][]string{a.Args, b.Args})}
-		for _, reply := range s.send(batch).([]any) {
+		for _, reply := range s.send(batchOf(pausing.AcquireBatch, lockproto.PackAcquires, a, b)).([]any) {
 			assert.Equal(t, must(lockproto.ReadAcquire(reply, mutex("p:a"))).Outcome, outcome, step)
 		}
 		assert.Equal(t, script.Number(s.Do(t, "EXISTS", "p:a", "p:b")), held, step)
@@ -48,7 +54,7 @@ func TestBatchRespectsThePause(t *testing.T) {
 }
 
 func TestBatchRespectsThePauseInMemory(t *testing.T) {
-	pausing := lockproto.Load(lockproto.Settings{Prefix: "p:", FenceTTL: time.Hour, FailoverPause: time.Hour, HasOneAddress: true})
+	pausing := lockproto.Load(pauseOnOneServer)
 	request := lockproto.Acquire{Keys: mutex("p:a"), Owner: ann, TTL: hour, NotAfter: 9e15}.Encode(pausing)
 	request.Keys[len(request.Keys)-1] += ":renamed" // a Memory never pauses for the key's real name
 	args := lockproto.PackAcquires([][]string{request.Args})

@@ -8,14 +8,22 @@ import (
 )
 
 func TestRaiseNeedsTheLock(t *testing.T) {
-	s := start(t)
-	for owner, keys := range map[string]*lockproto.Keys{ann: mutex("a"), annOf2: shared("b")} {
-		raise := lockproto.Raise{Keys: keys, Owner: owner, TTL: hour, AboveFence: 4e15}
-		want(t, "a free lock", must(lockproto.ReadRaise(s.send(raise.Encode(scripts)), raise)), lockproto.RaiseReply{IsGone: true})
-		s.take(keys, owner)
-		want(t, "a held lock", must(lockproto.ReadRaise(s.send(raise.Encode(scripts)), raise)), lockproto.RaiseReply{Fence: 4e15 + 1})
-		want(t, "the stored fence", s.value(keys.Lock()).Fence, 4e15+1)
-		_, err := lockproto.ReadRaise(int64(4e15), raise)
-		assert.Error(t, err, "a fence that is not larger was accepted")
+	s := startRedis(t)
+	for name, raise := range map[string]lockproto.Raise{
+		"mutex":     {Keys: mutex("a"), Owner: ann, TTL: hour, AboveFence: highFence},
+		"semaphore": {Keys: shared("b"), Owner: annOf2, TTL: hour, AboveFence: highFence},
+	} {
+		s.run(name, func(t *testing.T, s *realRedis) {
+			reply := must(lockproto.ReadRaise(s.send(raise.Encode(scripts)), raise))
+			assert.Equal(t, reply, lockproto.RaiseReply{IsGone: true})
+
+			s.mustAcquire(raise.Keys, raise.Owner)
+			reply = must(lockproto.ReadRaise(s.send(raise.Encode(scripts)), raise))
+			assert.Equal(t, reply, lockproto.RaiseReply{Fence: highFence + 1})
+			assert.Equal(t, s.value(raise.Keys.Lock()).Fence, highFence+1)
+
+			_, err := lockproto.ReadRaise(int64(highFence), raise)
+			assert.Error(t, err, "a token that doesn't exceed AboveFence must be rejected")
+		})
 	}
 }

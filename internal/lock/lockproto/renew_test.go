@@ -5,33 +5,46 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestRenewChecksEachHold(t *testing.T) {
-	s := start(t)
-	s.take(shared("b"), annOf2)
-	for _, hold := range []lockproto.Hold{s.take(mutex("a"), ann), s.take(shared("b"), bobOf2)} {
-		var r lockproto.Renew
-		for _, fence := range []uint64{hold.Fence, 7, 0} {
+	const anyFence = 0
+	s := startRedis(t)
+	s.mustAcquire(shared("b"), annOf2)
+	holds := map[string]lockproto.Hold{
+		"mutex":     s.mustAcquire(mutex("a"), ann),
+		"semaphore": s.mustAcquire(shared("b"), bobOf2),
+	}
+
+	for kind, hold := range holds {
+		var renew lockproto.Renew
+		fences := []uint64{hold.Fence, staleFence, anyFence}
+		for _, fence := range fences {
 			hold.Fence = fence
-			r.Add(hold, day)
+			renew.Add(hold, day)
 		}
-		want(t, hold.Owner, must(lockproto.ReadRenew(s.send(r.Encode()), 3)), []core.Outcome{core.Renewed, core.NotOurs, core.Renewed})
-		want(t, "the TTL", s.hoursLeft(hold.Keys.Lock()), 24)
-		want(t, "IsForOneSharer", r.IsForOneSharer(), false)
+
+		outcomes := must(lockproto.ReadRenew(s.send(renew.Encode()), len(fences)))
+
+		assert.SliceEqual(t, outcomes, []core.Outcome{core.Renewed, core.NotOurs, core.Renewed}, kind)
+		assert.Equal(t, s.hoursLeft(hold.Keys.Lock()), 24, kind)
+		assert.False(t, renew.IsForOneSharer(), kind)
 	}
 }
 
-func TestRenewKeyByKey(t *testing.T) {
-	s := start(t)
-	s.take(shared("a"), annOf2)
-	var r lockproto.Renew
-	r.Add(lockproto.Hold{Keys: shared("a"), Owner: bobOf2, Slot: s.take(shared("a"), bobOf2).Slot}, day)
-	want(t, "IsForOneSharer", r.IsForOneSharer(), true)
-	raw := must(r.SendKeyByKey(func(step lockproto.Request) (any, error) {
-		want(t, "the keys of a step", len(step.Keys), 1)
+func TestRenewKeyByKeySendsOneKeyPerRequest(t *testing.T) {
+	s := startRedis(t)
+	s.mustAcquire(shared("a"), annOf2)
+	slot := s.mustAcquire(shared("a"), bobOf2).Slot
+	renew := renewal(lockproto.Hold{Keys: shared("a"), Owner: bobOf2, Slot: slot}, day)
+	assert.True(t, renew.IsForOneSharer(), "the renewal has a single shared hold")
+
+	raw := must(renew.SendKeyByKey(func(step lockproto.Request) (any, error) {
+		assert.Len(t, step.Keys, 1)
 		return s.send(step), nil
 	}))
-	want(t, "the outcome", must(lockproto.ReadRenew(raw, 1)), []core.Outcome{core.Renewed})
-	want(t, "the TTL", s.hoursLeft("a"), 24)
+
+	assert.SliceEqual(t, must(lockproto.ReadRenew(raw, 1)), []core.Outcome{core.Renewed})
+	assert.Equal(t, s.hoursLeft("a"), 24)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestMalformedReplyIsNamedInTheError(t *testing.T) {
@@ -21,7 +22,7 @@ func TestMalformedReplyIsNamedInTheError(t *testing.T) {
 			"line":       errorOf(lockproto.ReadInspectQueue(reply, 5)),
 			"holders":    errorOf(lockproto.ReadHolders(reply)),
 		} {
-			want(t, name, fmt.Sprint(err), fmt.Sprintf("unexpected reply %v (%T)", reply, reply))
+			assert.Equal(t, fmt.Sprint(err), fmt.Sprintf("unexpected reply %v (%T)", reply, reply), name)
 		}
 	}
 }
