@@ -2,7 +2,6 @@ package replication_test
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"sync"
@@ -29,7 +28,9 @@ func (c *frozenReplicaConn) EvalSha(ctx context.Context, sha string, keys, args 
 	return c.Eval(ctx, sha, keys, args)
 }
 
-func (c *frozenReplicaConn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+func (c *frozenReplicaConn) EvalWait(
+	ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration,
+) (any, int, error) {
 	request := breaker.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.breaker.EvalWait(ctx, request, func(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
 		if r.Replicas > 0 {
@@ -55,13 +56,19 @@ func dialSentinel(context.Context, string, string) (net.Conn, error) {
 	return client, nil
 }
 
+// withFrozenReplica returns the Replicas of a frozenReplicaConn, whose Sentinel is reached through dial.
+func withFrozenReplica(dial func(context.Context, string, string) (net.Conn, error)) *replication.Replicas {
+	conn := new(frozenReplicaConn)
+	conn.breaker = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
+	return replication.NewReplicasWith(conn, replication.Policy{
+		Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dial},
+	})
+}
+
 func TestOnlyPrimaryDoesNotQueueBehindAFrozenReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		conn := new(frozenReplicaConn)
-		conn.breaker = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
-		r := replication.NewReplicasWith(conn, replication.Policy{
-			Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dialSentinel},
-		})
+		const waitTimeout = 200 * time.Millisecond
+		r := withFrozenReplica(dialSentinel)
 		defer r.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -75,9 +82,8 @@ func TestOnlyPrimaryDoesNotQueueBehindAFrozenReplica(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		if got, want := time.Since(start), 200*time.Millisecond; got != want {
-			t.Errorf("200 calls took %s, want one WAIT timeout of %s", got, want)
-		}
+
+		assert.Equal(t, time.Since(start), waitTimeout, "all calls together must take one WAIT timeout")
 	})
 }
 
@@ -89,23 +95,18 @@ func TestCallAfterCloseLeavesNoSentinelConnection(t *testing.T) {
 			dialed = append(dialed, conn)
 			return conn, err
 		}
-		conn := new(frozenReplicaConn)
-		conn.breaker = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
-		r := replication.NewReplicasWith(conn, replication.Policy{
-			Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dial},
-		})
+		r := withFrozenReplica(dial)
 		r.Close()
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := r.Ensure(ctx, replication.Need{OnlyPrimary: true}, script.Probe, []string{"key"}, nil)
+
 		require.NoError(t, err)
-		require.NotEqual(t, len(dialed), 0, "got no connection to the Sentinel, want at least one")
-		for _, link := range dialed {
-			if err := link.SetDeadline(time.Time{}); !errors.Is(err, io.ErrClosedPipe) {
-				t.Errorf("using a connection: got %v, want %v", err, io.ErrClosedPipe)
-				_ = link.Close() // ends the mock's goroutine
-			}
+		require.Greater(t, len(dialed), 0, "the call must connect to the Sentinel")
+		for _, conn := range dialed {
+			assert.ErrorIs(t, conn.SetDeadline(time.Time{}), io.ErrClosedPipe)
+			_ = conn.Close() // ends the mock's goroutine if the check has failed
 		}
 	})
 }

@@ -3,6 +3,7 @@ package replication_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"strconv"
 	"sync/atomic"
@@ -18,27 +19,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
+const withoutSentinel = false
+
 var increment = script.New("return redis.call('HINCRBY', KEYS[1], 'n', 1)")
 
-func connect(t *testing.T, s *redistest.Server) *redistest.Conn {
-	conn := redistest.NewConn(s.Addr())
+func connect(t *testing.T, addr string) *redistest.Conn {
+	conn := redistest.NewConn(addr)
 	t.Cleanup(conn.Close)
 	return conn
 }
 
-func TestReplicasOfAServerThatHasNone(t *testing.T) {
-	conn := connect(t, redistest.Start(t))
-	for _, runner := range []script.Runner{lockkeepertest.NewMemory(), conn} {
-		r := replication.NewReplicas(runner)
-		for want := int64(1); want <= 3; want++ {
-			before := conn.Requests()
-			if reply, err := r.Run(t.Context(), increment, []string{"k"}, nil); reply != want || err != nil {
-				t.Fatalf("%T: %v, %v; want %d", runner, reply, err, want)
+func TestRunWithoutReplicasCostsOneRequest(t *testing.T) {
+	conn := connect(t, redistest.Start(t).Addr())
+	for name, runner := range map[string]script.Runner{"Memory": lockkeepertest.NewMemory(), "Redis": conn} {
+		t.Run(name, func(t *testing.T) {
+			r := replication.NewReplicas(runner)
+			for run := int64(1); run <= 3; run++ {
+				before := conn.Requests()
+
+				reply, err := r.Run(t.Context(), increment, []string{"k"}, nil)
+
+				require.NoError(t, err)
+				require.Equal[any](t, reply, run)
+				if run > 1 { // the first run also loads the script
+					assert.LessOrEqual(t, conn.Requests()-before, 1)
+				}
 			}
-			if n := conn.Requests() - before; want > 1 && n > 1 {
-				t.Errorf("%d requests", n)
-			}
-		}
+		})
 	}
 }
 
@@ -48,33 +55,36 @@ func TestReplicasHaveTheWrites(t *testing.T) {
 	redistest.SkipFailoverIfShort(t)
 	t.Parallel()
 	primary, replica := redistest.StartReplicated(t)
-	conn, runs := connect(t, primary), int64(0)
+	conn := connect(t, primary.Addr())
+	var runs int64
 	run := func(r *replication.Replicas) error {
 		t.Helper()
 		reply, err := r.Run(t.Context(), increment, []string{"k"}, nil)
-		if runs++; reply != runs {
-			t.Fatalf("run %d returned %v, %v", runs, reply, err)
-		}
+		runs++
+		require.Equal[any](t, reply, runs, err)
 		return err
 	}
 	r := replication.NewReplicas(conn)
+
 	replica.Do(t, "CLIENT", "PAUSE", "400", "WRITE") // longer than WAIT waits
 	for range 2 {
-		err := run(r)
-		require.NoError(t, err)
-		require.Equal(t, script.Number(replica.Do(t, "HGET", "k", "n")), runs)
+		require.NoError(t, run(r))
+		require.Equal(t, script.Number(replica.Do(t, "HGET", "k", "n")), runs, "the replica must have the write")
 	}
-	for _, right := range []string{"wait", "info"} {
-		primary.Do(t, "ACL", "SETUSER", "default", "-"+right)
+
+	for _, command := range []string{"wait", "info"} {
+		primary.Do(t, "ACL", "SETUSER", "default", "-"+command)
 		err := run(replication.NewReplicas(conn))
-		require.ErrorIs(t, err, replication.ErrCantWait, right)
-		assert.Contains(t, err.Error(), "+"+right, right)
-		primary.Do(t, "ACL", "SETUSER", "default", "+"+right)
+		assert.ErrorIs(t, err, replication.ErrCantWait, "without "+command)
+		assert.ErrorContains(t, err, "+"+command)
+		primary.Do(t, "ACL", "SETUSER", "default", "+"+command)
 	}
+
 	err := run(replication.NewReplicas(struct{ script.Runner }{conn}))
 	assert.ErrorIs(t, err, replication.ErrCantWait, "without EvalWait")
+
 	replica.Pause()
-	assert.NoError(t, run(r), "with a silent replica")
+	assert.NoError(t, run(r), "with an unresponsive replica")
 }
 
 // plainConn can also send commands without a script.
@@ -84,8 +94,8 @@ func (c plainConn) Command(ctx context.Context, name, key string, args ...string
 	return c.Do(ctx, append([]string{name, key}, args...)...)
 }
 
-// likeDragonfly lists a replica as src/server/server_family.cc of https://github.com/dragonflydb/dragonfly does: without
-// offsets, and with a lag that counts entries. line replaces the replica's line.
+// likeDragonfly lists a replica as src/server/server_family.cc of https://github.com/dragonflydb/dragonfly does:
+// without offsets, and with a lag that counts entries. line replaces the replica's line.
 func likeDragonfly(line string) redistest.Service {
 	replica, offset := regexp.MustCompile(`slave0:.*`), regexp.MustCompile(`master_repl_offset:.*`)
 	return redistest.Service{Text: func(text string) string {
@@ -106,85 +116,89 @@ func TestReplicasWithoutOffsetsHaveTheWrites(t *testing.T) {
 	t.Parallel()
 	primary, replica := redistest.StartReplicated(t)
 	for name, service := range servicesWithoutOffsets {
-		conn := redistest.NewConn(service.Start(t, primary))
-		defer conn.Close()
-		primary.Do(t, "SCRIPT", "FLUSH")                 // a service sees a script only if the server does not know it
-		replica.Do(t, "CLIENT", "PAUSE", "400", "WRITE") // longer than the first WAIT waits
-		_, err := replication.NewReplicas(plainConn{conn}).Run(t.Context(), increment, []string{name}, nil)
-		if got := replica.Do(t, "HGET", name, "n"); err != nil || got != "1" {
-			t.Errorf("%s: the replica has %v, and the error is %v", name, got, err)
-		}
-	}
-	if keys := primary.Do(t, "DBSIZE"); keys != int64(len(servicesWithoutOffsets)) {
-		t.Errorf("the server has %v keys", keys)
+		t.Run(name, func(t *testing.T) {
+			conn := connect(t, service.Start(t, primary))
+			primary.Do(t, "SCRIPT", "FLUSH")                 // a service sees only scripts that are not cached
+			replica.Do(t, "CLIENT", "PAUSE", "400", "WRITE") // longer than the first WAIT waits
+
+			_, err := replication.NewReplicas(plainConn{conn}).Run(t.Context(), increment, []string{name}, nil)
+
+			assert.NoError(t, err)
+			assert.Equal(t, replica.Do(t, "HGET", name, "n"), "1")
+
+			primary.Do(t, "DEL", name)
+			assert.Equal[any](t, primary.Do(t, "DBSIZE"), int64(0), "Run must leave no keys of its own")
+		})
 	}
 }
 
-// A server that does not tell the number of its replicas may have some.
-func TestHiddenReplicasAreNotNone(t *testing.T) {
+// A server that hides the number of its replicas may still have some.
+func TestRunCannotWaitForHiddenReplicas(t *testing.T) {
 	t.Parallel()
-	conn := redistest.NewConn(redistest.Restrictions{HiddenInfo: redistest.ReplicationInfo}.Service().Start(t, redistest.Start(t)))
-	defer conn.Close()
+	service := redistest.Restrictions{HiddenInfo: redistest.ReplicationInfo}.Service()
+	conn := connect(t, service.Start(t, redistest.Start(t)))
+
 	reply, err := replication.NewReplicas(plainConn{conn}).Run(t.Context(), increment, []string{"k"}, nil)
-	if reply != int64(1) || !errors.Is(err, replication.ErrCantWait) {
-		t.Errorf("got %v, %v", reply, err)
-	}
+
+	assert.ErrorIs(t, err, replication.ErrCantWait)
+	assert.Equal[any](t, reply, int64(1))
 }
 
-// A script has run even if its server has stopped naming its replicas since the last one, so its reply counts.
-func TestReplicasBecomeHidden(t *testing.T) {
+// The script has run, so the caller needs its reply along with the error.
+func TestRunReturnsReplyIfReplicasBecomeHidden(t *testing.T) {
 	t.Parallel()
 	var hides atomic.Bool
 	hide := redistest.Restrictions{HiddenInfo: redistest.ReplicationInfo}.Service().Text
-	conn := redistest.NewConn(redistest.Service{Text: func(text string) string {
+	service := redistest.Service{Text: func(text string) string {
 		if hides.Load() {
 			return hide(text)
 		}
 		return text
-	}}.Start(t, redistest.Start(t)))
-	defer conn.Close()
-	r := replication.NewReplicas(plainConn{conn})
-	for run := range int64(3) {
-		hides.Store(run > 0)
-		if reply, err := r.Run(t.Context(), increment, []string{"k"}, nil); reply != run+1 || errors.Is(err, replication.ErrCantWait) != (run > 0) {
-			t.Errorf("run %d returned %v, %v", run, reply, err)
-		}
+	}}
+	r := replication.NewReplicas(plainConn{connect(t, service.Start(t, redistest.Start(t)))})
+
+	for i, isHidden := range []bool{false, true, true} {
+		hides.Store(isHidden)
+
+		reply, err := r.Run(t.Context(), increment, []string{"k"}, nil)
+
+		assert.Equal[any](t, reply, int64(i+1))
+		assert.Equal(t, errors.Is(err, replication.ErrCantWait), isHidden, fmt.Sprint("run ", i+1), err)
 	}
 }
 
-// The caller learns that a replica does not confirm, is held up only once, and gets the protection back by itself.
+// The caller gets an error, is delayed only once, and is protected again as soon as the replica recovers.
 func TestSilentReplicaWithoutOffsets(t *testing.T) {
 	redistest.SkipFailoverIfShort(t)
 	t.Parallel()
 	primary, replica := redistest.StartReplicated(t)
-	conn := redistest.NewConn(redistest.WithoutInfoInScripts().Start(t, primary))
-	defer conn.Close()
-	r, runs := replication.NewReplicas(plainConn{conn}), int64(0)
+	conn := connect(t, redistest.WithoutInfoInScripts().Start(t, primary))
+	r := replication.NewReplicas(plainConn{conn})
+	var runs int64
 	run := func() error {
 		reply, err := r.Run(t.Context(), increment, []string{"k"}, nil)
 		runs++
-		if reply != runs {
-			t.Fatalf("run %d returned %v, %v", runs, reply, err)
-		}
+		require.Equal[any](t, reply, runs, err)
 		return err
 	}
+
 	replica.Pause()
 	primary.Do(t, "CONFIG", "SET", "maxmemory", "1") // a full server refuses most writes
-	_, err := replication.CheckReplicas(t.Context(), plainConn{conn}, "k", false)
+	_, err := replication.CheckReplicas(t.Context(), plainConn{conn}, "k", withoutSentinel)
 	assert.ErrorIs(t, err, replication.ErrCantWait)
 	primary.Do(t, "CONFIG", "SET", "maxmemory", "0")
+
 	for range 2 {
 		primary.ResetStats(t)
-		assert.ErrorIs(t, run(), replication.ErrCantWait, "with a silent replica")
+		assert.ErrorIs(t, run(), replication.ErrCantWait, "with an unresponsive replica")
 	}
-	if waits := primary.Commands(t)["wait"]; waits > 2 {
-		t.Errorf("the second run has sent WAIT %d times", waits)
-	}
+	assert.LessOrEqual(t, primary.Commands(t)["wait"], 2, "the second run must not keep waiting")
+
 	replica.Resume()
 	redistest.WaitFor(t, "the replica confirms again", func() bool { return run() == nil })
 }
 
-// A fixedReply answers every script in the same way.
+// A fixedReply returns the same reply for every script.
 type fixedReply []any
 
 func (r fixedReply) Eval(context.Context, string, []string, []string) (any, error) {
@@ -195,12 +209,13 @@ func (r fixedReply) EvalSha(context.Context, string, []string, []string) (any, e
 	return []any(r), nil
 }
 
-func TestGrantedRightIsSoonUsed(t *testing.T) {
+func TestRunRecoversSoonAfterPermissionIsGranted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := &struct{ script.Runner }{fixedReply{"NOPERM no permissions to run the 'info' command", nil, int64(1)}}
 		r := replication.NewReplicas(conn)
 		_, err := r.Run(t.Context(), increment, []string{"k"}, nil)
-		require.ErrorIs(t, err, replication.ErrCantWait, "without the right")
+		require.ErrorIs(t, err, replication.ErrCantWait)
+
 		conn.Runner = lockkeepertest.NewMemory()
 		time.Sleep(5 * time.Second)
 		_, err = r.Run(t.Context(), increment, []string{"k"}, nil)
@@ -214,7 +229,9 @@ type demotingConn struct {
 	demote func()
 }
 
-func (c demotingConn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+func (c demotingConn) EvalWait(
+	ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration,
+) (any, int, error) {
 	c.demote()
 	return c.Conn.EvalWait(ctx, src, keys, args, replicas, timeout)
 }
@@ -224,9 +241,10 @@ func TestDemotionDoesNotDisableWait(t *testing.T) {
 	redistest.SkipFailoverIfShort(t)
 	t.Parallel()
 	primary, replica := redistest.StartReplicated(t)
-	conn := demotingConn{connect(t, primary), func() { primary.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(replica.Port())) }}
+	demote := func() { primary.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(replica.Port())) }
+	conn := demotingConn{Conn: connect(t, primary.Addr()), demote: demote}
 
-	waitsFor, err := replication.CheckReplicas(t.Context(), conn, "k", false)
+	waitsFor, err := replication.CheckReplicas(t.Context(), conn, "k", withoutSentinel)
 
 	assert.NoError(t, err)
 	assert.Equal(t, waitsFor, 1)

@@ -1,10 +1,10 @@
 package script_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -14,9 +14,9 @@ func TestEscapedGlobMatchesOnlyItself(t *testing.T) {
 	for _, key := range keys {
 		server.Do(t, "SET", key, "1")
 	}
+
 	for _, key := range keys {
-		if got := script.Texts(server.Do(t, "KEYS", script.EscapeGlob(key))); !slices.Equal(got, []string{key}) {
-			t.Errorf("the pattern for %q matches %q", key, got)
-		}
+		matches := script.Texts(server.Do(t, "KEYS", script.EscapeGlob(key)))
+		assert.SliceEqual(t, matches, []string{key})
 	}
 }

@@ -12,92 +12,95 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A subscription hears when a request is answered after the server had gone, and only then.
-func TestFinderFound(t *testing.T) {
-	t.Parallel()
-	for _, test := range []struct {
-		name string
-		err  error
-		want bool
-	}{
-		{"no answer", context.DeadlineExceeded, true},
-		{"a replica", line("READONLY You can't write against a read only replica."), true},
-		{"cancelled by the caller", context.Canceled, false},
-		{"refused", line("NOPERM no permissions"), false},
-	} {
-		var f script.Finder
-		found := f.Found()
-		f.Record("a", test.err)
-		select {
-		case <-found:
-			t.Errorf("%s: found before a request was answered", test.name)
-		default:
-		}
-		f.Record("a", nil)
-		select {
-		case <-found:
-			if !test.want {
-				t.Errorf("%s: found, though the server had not gone", test.name)
-			}
-		default:
-			assert.False(t, test.want, test.name)
-		}
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
 	}
 }
 
-// While one primary of a cluster fails, the answers of the others must not end the subscription again and again.
-func TestFinderWaitsForTheServerThatHasGone(t *testing.T) {
+func TestFinderSignalsFirstReplyAfterServerWasLost(t *testing.T) {
 	t.Parallel()
-	f := script.Finder{IsSameServer: func(a, b string) bool { return a[0] == b[0] }}
-	f.Record("a1", context.DeadlineExceeded)
-	f.Record("b1", nil)
-	assert.True(t, f.Lost(), "the answer of another server counts")
-	f.Record("a2", nil)
-	assert.False(t, f.Lost(), "the answer of the same server does not count")
+	for name, tt := range map[string]struct {
+		err        error
+		wantSignal bool
+	}{
+		"timeout":  {err: context.DeadlineExceeded, wantSignal: true},
+		"demoted":  {err: replyError("READONLY You can't write against a read only replica."), wantSignal: true},
+		"canceled": {err: context.Canceled},
+		"rejected": {err: replyError("NOPERM no permissions")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var finder script.Finder
+			found := finder.Found()
+
+			finder.Record("a", tt.err)
+			assert.False(t, isClosed(found), "no request has succeeded yet")
+
+			finder.Record("a", nil)
+			assert.Equal(t, isClosed(found), tt.wantSignal)
+		})
+	}
 }
 
-// The client looks while a request has no answer.
-func TestFinderLooks(t *testing.T) {
+// While one primary of a cluster is down, replies from the others must not keep restarting the subscription.
+func TestFinderIgnoresRepliesFromOtherServers(t *testing.T) {
+	t.Parallel()
+	finder := script.Finder{IsSameServer: func(a, b string) bool { return a[0] == b[0] }}
+	finder.Record("a1", context.DeadlineExceeded)
+
+	finder.Record("b1", nil)
+	assert.True(t, finder.Lost(), "a reply from another server must not count")
+
+	finder.Record("a2", nil)
+	assert.False(t, finder.Lost(), "a reply from the same server must count")
+}
+
+func TestFinderLooksUpPrimaryWhileRequestIsPending(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var looks atomic.Int32
-		f := script.Finder{MaxLookups: 1, Lookup: func() { looks.Add(1) }}
-		stop := f.WatchRequest()
-		time.Sleep(199 * time.Millisecond)
+		const interval = 200 * time.Millisecond
+		var lookups atomic.Int32
+		finder := script.Finder{MaxLookups: 1, Lookup: func() { lookups.Add(1) }}
+
+		stop := finder.WatchRequest()
+		time.Sleep(interval - time.Millisecond)
 		synctest.Wait()
-		if n := looks.Load(); n != 0 {
-			t.Fatalf("%d looks before the time", n)
-		}
+		require.Equal(t, lookups.Load(), 0)
+
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
-		require.Equal(t, looks.Load(), 1)
+		require.Equal(t, lookups.Load(), 1)
 		stop()
-		for range 2 { // too soon for another look
-			err := f.Find(t.Context())
-			require.NoError(t, err)
-			assert.Equal(t, looks.Load(), 1)
+
+		for range 2 {
+			require.NoError(t, finder.Find(t.Context()))
+			assert.Equal(t, lookups.Load(), 1, "it is too soon for another lookup")
 		}
-		time.Sleep(200 * time.Millisecond)
-		if err := f.Find(t.Context()); err != nil || looks.Load() != 2 {
-			t.Errorf("%d looks have ended, want 2: %v", looks.Load(), err)
-		}
+
+		time.Sleep(interval)
+		assert.NoError(t, finder.Find(t.Context()))
+		assert.Equal(t, lookups.Load(), 2)
 	})
 }
 
-func TestFinderElsewhere(t *testing.T) {
+func TestFinderDetectsStaleSubscription(t *testing.T) {
 	t.Parallel()
-	count := func(n int64) func() (any, error) {
+	subscribers := func(n int64) func() (any, error) {
 		return func() (any, error) { return []any{"channel", n}, nil }
 	}
-	var f script.Finder
-	if f.IsSubscriptionStale(count(0)) {
-		t.Error("a server that has never counted a subscriber proves nothing")
-	}
-	if f.IsSubscriptionStale(count(1)) || !f.IsSubscriptionStale(count(0)) {
-		t.Error("a subscriber that has gone from the count is elsewhere")
-	}
-	if f.IsSubscriptionStale(func() (any, error) { return nil, line("NOPERM no permissions") }) {
-		t.Error("a refused question proves nothing")
-	}
-	f.IsSubscriptionStale(func() (any, error) { t.Error("a refused question is asked again"); return nil, nil })
+	denied := func() (any, error) { return nil, replyError("NOPERM no permissions") }
+	var finder script.Finder
+
+	assert.False(t, finder.IsSubscriptionStale(subscribers(0)), "the server may never count subscribers")
+	assert.False(t, finder.IsSubscriptionStale(subscribers(1)), "the subscriber is counted")
+	assert.True(t, finder.IsSubscriptionStale(subscribers(0)), "the subscriber is no longer counted")
+
+	assert.False(t, finder.IsSubscriptionStale(denied), "a denied check proves nothing")
+	finder.IsSubscriptionStale(func() (any, error) {
+		t.Error("a denied check must not be repeated")
+		return nil, nil
+	})
 }

@@ -4,100 +4,102 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A broken client panics. If calls is set, it first calls the functions that it was given.
-type broken struct{ calls bool }
+// A panickingConn panics on every call. If callsBack is set, it first calls the functions that it was given.
+type panickingConn struct{ callsBack bool }
 
-func (broken) EvalSha(context.Context, string, []string, []string) (any, error) { panic(errClient) }
-func (broken) Eval(context.Context, string, []string, []string) (any, error)    { panic(errClient) }
+func (panickingConn) EvalSha(context.Context, string, []string, []string) (any, error) {
+	panic(errClient)
+}
+func (panickingConn) Eval(context.Context, string, []string, []string) (any, error) { panic(errClient) }
 
-func (b broken) Listen(_ context.Context, _ string, ready func(), message func(string)) error {
-	if b.calls {
+func (c panickingConn) Listen(_ context.Context, _ string, ready func(), message func(string)) error {
+	if c.callsBack {
 		ready()
 		message("text")
 	}
 	panic(errClient)
 }
 
-func (b broken) Scan(context.Context, string) iter.Seq2[string, error] {
+func (c panickingConn) Scan(context.Context, string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		if !b.calls || yield("key", nil) {
+		if !c.callsBack || yield("key", nil) {
 			panic(errClient)
 		}
 	}
 }
 
-// errClient looks like an error of the server, but is none.
-var errClient = line("NOSCRIPT the client is broken")
+// errClient has the type of an error reply, but must not be treated as one.
+var errClient = replyError("NOSCRIPT the client is broken")
 
-func wantPanic(t *testing.T, err error) {
+func assertPanicError(t *testing.T, err error) {
 	t.Helper()
-	var panicked *script.PanicError
-	if !errors.As(err, &panicked) || panicked.Value != errClient || !strings.Contains(err.Error(), "panic_test.go") {
-		t.Errorf("got %v; want the panic with its stack", err)
-	}
-	var answer script.ErrorLine
-	if errors.As(err, &answer) {
-		t.Errorf("%v counts as an answer of the server", answer)
-	}
+	var panicErr *script.PanicError
+	require.True(t, errors.As(err, &panicErr), "want a PanicError", err)
+	assert.Equal[any](t, panicErr.Value, errClient)
+	assert.ErrorContains(t, err, "panic_test.go", "the error must include the stack")
+
+	var reply script.ErrorLine
+	assert.False(t, errors.As(err, &reply), "a panic must not count as a reply")
 }
 
-func TestPanicOfTheClientIsAnError(t *testing.T) {
-	reply, err := script.New(text).Run(t.Context(), broken{}, new(script.ShebangSupport), nil, nil)
+func TestPanicInClientBecomesError(t *testing.T) {
+	reply, err := script.New(source).Run(t.Context(), panickingConn{}, new(script.ShebangSupport), nil, nil)
 	assert.Equal(t, reply, nil)
-	wantPanic(t, err)
-	wantPanic(t, script.Catch(func() error { panic(errClient) }))
-	for _, b := range []broken{{}, {calls: true}} {
-		called := ""
-		wantPanic(t, script.Listen(t.Context(), b, "channel", func() { called = "ready " }, func(m string) { called += m }))
-		if b.calls && called != "ready text" {
-			t.Errorf("called %q", called)
-		}
-		var keys []string
-		var last error
-		for key, err := range script.Scan(t.Context(), b, "*") {
-			if last = err; err == nil {
-				keys = append(keys, key)
+	assertPanicError(t, err)
+
+	assertPanicError(t, script.Catch(func() error { panic(errClient) }))
+
+	for name, conn := range map[string]panickingConn{"immediately": {}, "after callbacks": {callsBack: true}} {
+		t.Run(name, func(t *testing.T) {
+			var events []string
+			record := func(event string) { events = append(events, event) }
+			assertPanicError(t, script.Listen(t.Context(), conn, "channel", func() { record("ready") }, record))
+
+			var lastErr error
+			for key, err := range script.Scan(t.Context(), conn, "*") {
+				if lastErr = err; err == nil {
+					record(key)
+				}
 			}
-		}
-		wantPanic(t, last)
-		if b.calls && len(keys) != 1 {
-			t.Errorf("found %v", keys)
-		}
+			assertPanicError(t, lastErr)
+
+			if conn.callsBack {
+				assert.SliceEqual(t, events, []string{"ready", "text", "key"})
+			}
+		})
 	}
-	for range script.Scan(t.Context(), broken{calls: true}, "*") {
+
+	// Leaving the loop early must not panic.
+	for range script.Scan(t.Context(), panickingConn{callsBack: true}, "*") {
 		break
 	}
 }
 
-// Panics of the caller's own functions go on.
-func TestPanicOfTheCallerGoesOn(t *testing.T) {
-	for name, f := range map[string]func(){
+func TestPanicInCallbackPropagates(t *testing.T) {
+	conn := panickingConn{callsBack: true}
+	for name, call := range map[string]func(){
 		"ready": func() {
-			_ = script.Listen(t.Context(), broken{calls: true}, "channel", func() { panic("mine") }, func(string) {})
+			_ = script.Listen(t.Context(), conn, "channel", func() { panic("mine") }, func(string) {})
 		},
 		"message": func() {
-			_ = script.Listen(t.Context(), broken{calls: true}, "channel", func() {}, func(string) { panic("mine") })
+			_ = script.Listen(t.Context(), conn, "channel", func() {}, func(string) { panic("mine") })
 		},
 		"loop": func() {
-			for range script.Scan(t.Context(), broken{calls: true}, "*") {
+			for range script.Scan(t.Context(), conn, "*") {
 				panic("mine")
 			}
 		},
 	} {
-		func() {
-			defer func() {
-				if v := recover(); v != "mine" {
-					t.Errorf("%s: recovered %v", name, v)
-				}
-			}()
-			f()
-		}()
+		t.Run(name, func(t *testing.T) {
+			defer func() { assert.Equal(t, recover(), "mine") }()
+			call()
+		})
 	}
 }

@@ -9,36 +9,53 @@ import (
 )
 
 // Redis Software puts ERR before CROSSSLOT: https://redis.io/docs/latest/operate/rs/databases/durability-ha/clustering/
-func TestKindsOfRefusals(t *testing.T) {
-	kinds := map[string]func(string) bool{
-		"slots": script.IsCrossSlot, "moved": script.IsMoved, "replica": script.IsReadOnly, "no primary": script.IsNoPrimary,
-		"script": script.IsScriptUnknown, "login": script.NeedsLogin, "right": script.Denied, "key": script.DeniesKey, "command": script.LacksCommand,
+func TestEachPredicateMatchesOnlyItsOwnErrors(t *testing.T) {
+	const (
+		readOnly   = "ERR Error running script (call to f_1): @user_script:1: @user_script: 1: -READONLY You can't write"
+		keyDenied  = "NOPERM No permissions to access a key"
+		keysDenied = "NOPERM this user has no permissions to access one of the keys used as arguments"
+	)
+	tests := map[string]struct {
+		matches func(string) bool
+		lines   []string
+	}{
+		"IsCrossSlot": {matches: script.IsCrossSlot, lines: []string{
+			"CROSSSLOT Keys in request",
+			"ERR CROSSSLOT Keys in request",
+		}},
+		"IsMoved":         {matches: script.IsMoved, lines: []string{"MOVED 3999 127.0.0.1:6381"}},
+		"IsReadOnly":      {matches: script.IsReadOnly, lines: []string{readOnly}},
+		"IsNoPrimary":     {matches: script.IsNoPrimary, lines: []string{readOnly, "LOADING Redis is loading"}},
+		"IsScriptUnknown": {matches: script.IsScriptUnknown, lines: []string{"ERR NOSCRIPT No matching script"}},
+		"NeedsLogin": {matches: script.NeedsLogin, lines: []string{
+			"NOAUTH Authentication required.",
+			"ERR Protocol error: unauthenticated multibulk length",
+		}},
+		"Denied": {matches: script.Denied, lines: []string{
+			keyDenied,
+			keysDenied,
+			"NOPERM this user has no permissions to run the 'get' command",
+			"NOPERM No permissions to access a channel",
+			"ERR ACL failure in script: User u has no permissions to run the 'set' command",
+		}},
+		"DeniesKey": {matches: script.DeniesKey, lines: []string{keyDenied, keysDenied}},
+		"LacksCommand": {matches: script.LacksCommand, lines: []string{
+			"ERR unknown command 'wait'",
+			"ERR unknown subcommand 'tracking'",
+			"ERR Unknown Redis command called from script",
+			"ERR This Redis command is not allowed from script",
+		}},
 	}
-	for line, want := range map[string][]string{
-		"":                                  nil,
-		"ERR syntax error":                  nil,
-		"ERR no such key CROSSSLOT":         nil,
-		"CROSSSLOT Keys in request":         {"slots"},
-		"ERR CROSSSLOT Keys in request":     {"slots"},
-		"MOVED 3999 127.0.0.1:6381":         {"moved"},
-		"ERR NOSCRIPT No matching script":   {"script"},
-		"LOADING Redis is loading":          {"no primary"},
-		"NOAUTH Authentication required.":   {"login"},
-		"ERR unknown command 'wait'":        {"command"},
-		"ERR unknown subcommand 'tracking'": {"command"},
-		"ERR Error running script (call to f_1): @user_script:1: @user_script: 1: -READONLY You can't write": {"replica", "no primary"},
-		"ERR Protocol error: unauthenticated multibulk length":                                               {"login"},
-		"ERR Unknown Redis command called from script":                                                       {"command"},
-		"ERR This Redis command is not allowed from script":                                                  {"command"},
-		"NOPERM this user has no permissions to run the 'get' command":                                       {"right"},
-		"NOPERM No permissions to access a channel":                                                          {"right"},
-		"NOPERM No permissions to access a key":                                                              {"right", "key"},
-		"NOPERM this user has no permissions to access one of the keys used as arguments":                    {"right", "key"},
-		"ERR ACL failure in script: User u has no permissions to run the 'set' command":                      {"right"},
-	} {
-		for kind, recognises := range kinds {
-			got := recognises(line)
-			assert.Equal(t, got, slices.Contains(want, kind), line, kind)
-		}
+	allLines := []string{"", "ERR syntax error", "ERR no such key CROSSSLOT"} // no predicate matches these
+	for _, tt := range tests {
+		allLines = append(allLines, tt.lines...)
+	}
+
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			for _, line := range allLines {
+				assert.Equal(t, tt.matches(line), slices.Contains(tt.lines, line), line)
+			}
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package script_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
@@ -9,29 +10,42 @@ import (
 
 func TestParseValue(t *testing.T) {
 	got, ours := script.ParseValue("lk1:OWNER.7:12:1796062911501179:web-1:80/7")
-	want := (script.Value{Owner: "OWNER.7", Fence: 12, Since: 1796062911501179, Label: "web-1:80/7"})
-	assert.True(t, ours)
-	assert.Equal(t, got, want)
-	for _, foreign := range []string{"", "web-1", "lk2:x:1:2:y", "lk1::1:2:y", "lk1:x:1:2", "lk1:x:01:2:y", "lk1:x:0:2:y", "lk1:x:1:-2:y"} {
-		got, ours := script.ParseValue(foreign)
-		assert.False(t, ours, foreign)
-		assert.Equal(t, got, script.Value{}, foreign)
+
+	assert.True(t, ours, "the value is in Lockkeeper's format")
+	assert.Equal(t, got, script.Value{Owner: "OWNER.7", Fence: 12, Since: 1796062911501179, Label: "web-1:80/7"})
+}
+
+func TestParseValueRejectsForeignValues(t *testing.T) {
+	for name, value := range map[string]string{
+		"empty":           "",
+		"no prefix":       "web-1",
+		"unknown version": "lk2:x:1:2:y",
+		"no owner":        "lk1::1:2:y",
+		"no label":        "lk1:x:1:2",
+		"leading zero":    "lk1:x:01:2:y",
+		"zero token":      "lk1:x:0:2:y",
+		"negative time":   "lk1:x:1:-2:y",
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, ours := script.ParseValue(value)
+
+			assert.False(t, ours, value)
+			assert.Equal(t, got, script.Value{})
+		})
 	}
 }
 
-func TestNumber(t *testing.T) {
-	for want, replies := range map[int64][]any{7: {int64(7), "7"}, -1: {int64(-1), "-1"}, 0: {nil, "x", "7x", "99999999999999999999", []any{int64(7)}}} {
-		for _, reply := range replies {
-			assert.Equal(t, script.Number(reply), want, reply)
-		}
-	}
-	for _, tt := range []struct {
-		reply any
-		want  int64
-	}{
-		{int64(7), 7}, {"7", 7}, {"1796062911501180", 1796062911501180},
-		{nil, 0}, {"", 0}, {"x", 0}, {"99999999999999999999", 0}, {[]any{int64(7)}, 0}, {7, 0},
+func TestNumberParsesIntegersOrReturnsZero(t *testing.T) {
+	for want, replies := range map[int64][]any{
+		7:                {int64(7), "7"},
+		-1:               {int64(-1), "-1"},
+		1796062911501180: {"1796062911501180"},
+		0:                {nil, "", "x", "7x", "99999999999999999999", []any{int64(7)}, int(7)},
 	} {
-		assert.Equal(t, script.Number(tt.reply), tt.want, tt.reply)
+		for _, reply := range replies {
+			t.Run(fmt.Sprintf("%T %v", reply, reply), func(t *testing.T) {
+				assert.Equal(t, script.Number(reply), want)
+			})
+		}
 	}
 }

@@ -13,142 +13,159 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-const text = "-- answer: 42.\n-- flags:   allow-oom\n-- KEYS:    none\nreturn 42\n"
+const source = "-- answer: 42.\n-- flags:   allow-oom\n-- KEYS:    none\nreturn 42\n"
 
-// The two forms of text, and their sums as sha1sum prints them.
+// The two forms of source, and their digests as sha1sum prints them.
 const (
-	shebang    = "#!lua flags=allow-oom\n" + text
-	plain      = "redis.replicate_commands()\n" + text
+	shebang    = "#!lua flags=allow-oom\n" + source
+	plain      = "redis.replicate_commands()\n" + source
 	shebangSHA = "2dda136113451b452e06bd2a0c2081e94f6c396c"
 	plainSHA   = "ac1fd52747bafa84c58510f81fd2a0e1f75c7a73"
 )
 
-// A server answers like Redis, as far as this package needs it.
-type server struct {
-	old     string // its error for a shebang; "" if it accepts one
-	failure error  // the error of every call, or nil
+// A fakeRedis models the script cache of Redis.
+type fakeRedis struct {
+	shebangErr string // its error for a shebang; "" if it accepts one
+	failure    error  // the error of every call, or nil
 
-	mu    sync.Mutex
-	known []string // SHA-1s
-	sent  []string // what was called, in order
+	mu     sync.Mutex
+	cached []string // SHA-1s
+	sent   []string // the requests, in order
 }
 
-// A line is an error of the server.
-type line string
+// A replyError is an error reply from the server.
+type replyError string
 
-func (l line) Error() string { return "the server says: " + string(l) }
-func (l line) Line() string  { return string(l) }
+func (e replyError) Error() string { return "the server says: " + string(e) }
+func (e replyError) Line() string  { return string(e) }
 
-func (s *server) EvalSha(_ context.Context, sha string, _, _ []string) (any, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.sent = append(s.sent, "EVALSHA "+sha)
+func (redis *fakeRedis) EvalSha(_ context.Context, sha string, _, _ []string) (any, error) {
+	redis.mu.Lock()
+	defer redis.mu.Unlock()
+	redis.sent = append(redis.sent, "EVALSHA "+sha)
 	switch {
-	case s.failure != nil:
-		return nil, s.failure
-	case !slices.Contains(s.known, sha):
-		return nil, line("NOSCRIPT No matching script. Please use EVAL.")
+	case redis.failure != nil:
+		return nil, redis.failure
+	case !slices.Contains(redis.cached, sha):
+		return nil, replyError("NOSCRIPT No matching script. Please use EVAL.")
 	}
 	return int64(42), nil
 }
 
-func (s *server) Eval(_ context.Context, src string, _, _ []string) (any, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.sent = append(s.sent, "EVAL "+src)
+func (redis *fakeRedis) Eval(_ context.Context, src string, _, _ []string) (any, error) {
+	redis.mu.Lock()
+	defer redis.mu.Unlock()
+	redis.sent = append(redis.sent, "EVAL "+src)
 	switch {
-	case s.failure != nil:
-		return nil, s.failure
-	case s.old != "" && strings.HasPrefix(src, "#!"):
-		return nil, line(s.old)
+	case redis.failure != nil:
+		return nil, redis.failure
+	case redis.shebangErr != "" && strings.HasPrefix(src, "#!"):
+		return nil, replyError(redis.shebangErr)
 	case src == shebang:
-		s.known = append(s.known, shebangSHA)
+		redis.cached = append(redis.cached, shebangSHA)
 	case src == plain:
-		s.known = append(s.known, plainSHA)
+		redis.cached = append(redis.cached, plainSHA)
 	}
 	return int64(42), nil
 }
 
-// run runs the script n times and compares what was sent.
-func run(t *testing.T, s *server, d *script.ShebangSupport, n int, want ...string) {
+// assertRequests runs the script n times, and checks the requests that the server receives.
+func assertRequests(t *testing.T, redis *fakeRedis, support *script.ShebangSupport, n int, want ...string) {
 	t.Helper()
-	s.sent = nil
+	redis.sent = nil
 	for range n {
-		reply, err := script.New(text).Run(t.Context(), s, d, []string{"k"}, []string{"a"})
-		if reply != int64(42) || err != nil {
-			t.Fatalf("got %v, %v", reply, err)
-		}
+		reply, err := script.New(source).Run(t.Context(), redis, support, []string{"k"}, []string{"a"})
+		require.NoError(t, err)
+		require.Equal[any](t, reply, int64(42))
 	}
-	if !slices.Equal(s.sent, want) {
-		t.Errorf("sent:\n%s\nwant:\n%s", strings.Join(s.sent, "\n"), strings.Join(want, "\n"))
-	}
+	assert.SliceEqual(t, redis.sent, want)
 }
 
-func TestSourceOnlyWhenTheServerLacksIt(t *testing.T) {
-	s, d := new(server), new(script.ShebangSupport)
-	run(t, s, d, 2, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+shebangSHA)
-	s.known = nil // SCRIPT FLUSH
-	run(t, s, d, 2, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+shebangSHA)
+func TestRunSendsSourceOnlyIfNotCached(t *testing.T) {
+	redis := new(fakeRedis)
+	support := new(script.ShebangSupport)
+	assertRequests(t, redis, support, 2, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+shebangSHA)
+
+	redis.cached = nil // SCRIPT FLUSH
+	assertRequests(t, redis, support, 2, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+shebangSHA)
 }
 
 func TestOldServerIsFoundOutOnce(t *testing.T) {
-	for _, says := range noShebang {
-		s, d := &server{old: says}, new(script.ShebangSupport)
-		run(t, s, d, 3, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+plainSHA, "EVAL "+plain,
-			"EVALSHA "+plainSHA, "EVALSHA "+plainSHA)
-		s.known = nil
-		run(t, s, d, 1, "EVALSHA "+plainSHA, "EVAL "+plain)
-		run(t, s, new(script.ShebangSupport), 1, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+plainSHA) // another connection
+	for name, shebangErr := range shebangErrors {
+		t.Run(name, func(t *testing.T) {
+			redis := &fakeRedis{shebangErr: shebangErr}
+			support := new(script.ShebangSupport)
+			assertRequests(t, redis, support, 3,
+				"EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+plainSHA, "EVAL "+plain,
+				"EVALSHA "+plainSHA, "EVALSHA "+plainSHA)
+
+			redis.cached = nil // SCRIPT FLUSH
+			assertRequests(t, redis, support, 1, "EVALSHA "+plainSHA, "EVAL "+plain)
+
+			otherConn := new(script.ShebangSupport)
+			assertRequests(t, redis, otherConn, 1, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+plainSHA)
+		})
 	}
 }
 
-// noShebang are the errors of servers that accept no shebang.
-var noShebang = []string{
-	// Redis 6.2
-	"ERR Error compiling script (new function): user_script:1: unexpected symbol near '#'",
+// shebangErrors are the replies of servers that don't accept a shebang.
+var shebangErrors = map[string]string{
+	"Redis 6.2": "ERR Error compiling script (new function): user_script:1: unexpected symbol near '#'",
 	// Dragonfly passes Lua's message on unchanged, and earlier versions knew some flags:
 	// https://github.com/dragonflydb/dragonfly/blob/main/src/server/script_mgr.cc
-	"ERR user_script:2: unexpected symbol near '#'",
-	"ERR Invalid flag: allow-oom",
+	"Dragonfly":       "ERR user_script:2: unexpected symbol near '#'",
+	"older Dragonfly": "ERR Invalid flag: allow-oom",
 }
 
-func TestScriptWithoutFlags(t *testing.T) {
-	for _, text := range []string{"-- flags:\nreturn 1", "return 1"} {
-		s := new(server)
-		_, err := script.New(text).Run(t.Context(), s, new(script.ShebangSupport), nil, nil)
-		require.NoError(t, err)
-		want := "EVAL #!lua\n" + text
-		assert.Equal(t, s.sent[1], want)
+func TestScriptWithoutFlagsGetsBareShebang(t *testing.T) {
+	for name, src := range map[string]string{"empty flags": "-- flags:\nreturn 1", "no header": "return 1"} {
+		t.Run(name, func(t *testing.T) {
+			redis := new(fakeRedis)
+
+			_, err := script.New(src).Run(t.Context(), redis, new(script.ShebangSupport), nil, nil)
+
+			require.NoError(t, err)
+			require.Len(t, redis.sent, 2)
+			assert.Equal(t, redis.sent[1], "EVAL #!lua\n"+src)
+		})
 	}
 }
 
-// The caller gets any other error after one request, and the form stays the same.
-func TestOtherErrors(t *testing.T) {
-	for _, failure := range []error{
-		errors.New("connection reset: unexpected symbol near '#' when compiling script"), // not the server's
-		line("OOM command not allowed when used memory > 'maxmemory'."),
-		line("ERR Error compiling script (new function): user_script:7: unexpected symbol near ')'"),
-		line("ERR user_script:7: '#'"),
+func TestOtherErrorsCauseNoRetryOrFallback(t *testing.T) {
+	for name, failure := range map[string]error{
+		"network": errors.New("connection reset: unexpected symbol near '#' when compiling script"),
+		"memory":  replyError("OOM command not allowed when used memory > 'maxmemory'."),
+		"syntax":  replyError("ERR Error compiling script (new function): user_script:7: unexpected symbol near ')'"),
+		"runtime": replyError("ERR user_script:7: '#'"),
 	} {
-		s, d := &server{failure: failure}, new(script.ShebangSupport)
-		_, err := script.New(text).Run(t.Context(), s, d, nil, nil)
-		assert.Equal(t, err, failure)
-		assert.Len(t, s.sent, 1, failure)
-		s.failure = nil
-		run(t, s, d, 1, "EVALSHA "+shebangSHA, "EVAL "+shebang)
+		t.Run(name, func(t *testing.T) {
+			redis := &fakeRedis{failure: failure}
+			support := new(script.ShebangSupport)
+
+			_, err := script.New(source).Run(t.Context(), redis, support, nil, nil)
+
+			assert.Equal(t, err, failure)
+			assert.Len(t, redis.sent, 1)
+
+			redis.failure = nil
+			assertRequests(t, redis, support, 1, "EVALSHA "+shebangSHA, "EVAL "+shebang)
+		})
 	}
 }
 
-func TestConcurrentDialect(t *testing.T) {
-	s, d := &server{old: noShebang[0]}, new(script.ShebangSupport)
+func TestConcurrentRunsFallBackToPlainForm(t *testing.T) {
+	redis := &fakeRedis{shebangErr: shebangErrors["Redis 6.2"]}
+	support := new(script.ShebangSupport)
+
 	var wg sync.WaitGroup
 	for range 16 {
 		wg.Go(func() {
-			if reply, err := script.New(text).Run(t.Context(), s, d, nil, nil); reply != int64(42) || err != nil {
-				t.Errorf("got %v, %v", reply, err)
-			}
+			reply, err := script.New(source).Run(t.Context(), redis, support, nil, nil)
+			assert.NoError(t, err)
+			assert.Equal[any](t, reply, int64(42))
 		})
 	}
 	wg.Wait()
-	run(t, s, d, 1, "EVALSHA "+plainSHA)
+
+	assertRequests(t, redis, support, 1, "EVALSHA "+plainSHA)
 }

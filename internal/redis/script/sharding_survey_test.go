@@ -2,6 +2,7 @@ package script
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -10,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// A distantServer answers each sample with the same name.
+// A distantServer returns the same server name for every sample, after a delay.
 type distantServer struct {
 	Runner
 	roundTrip time.Duration
@@ -33,19 +34,23 @@ func TestSamplesOverlapOnlyIfTheServerIsFarAway(t *testing.T) {
 		time.Millisecond:       30 * time.Millisecond,
 		50 * time.Millisecond:  850 * time.Millisecond,
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			server, began := &distantServer{roundTrip: roundTrip}, time.Now()
-			found, err := FindSpread(t.Context(), server, "p:")
-			took, overlaps := time.Since(began), server.overlaps.Load()
-			assert.Equal(t, found, OnOneServer, roundTrip)
-			assert.NoError(t, err, roundTrip)
-			assert.LessOrEqual(t, took, longest, roundTrip)
-			assert.Equal(t, overlaps, roundTrip > quickSample, roundTrip)
+		t.Run(roundTrip.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := &distantServer{roundTrip: roundTrip}
+				start := time.Now()
+
+				spread, err := FindSpread(t.Context(), server, "p:")
+
+				assert.NoError(t, err)
+				assert.Equal(t, spread, OnOneServer)
+				assert.LessOrEqual(t, time.Since(start), longest)
+				assert.Equal(t, server.overlaps.Load(), roundTrip > quickSample)
+			})
 		})
 	}
 }
 
-// A twoServers is one address with connections to two servers, which its pool uses in turn, each for some requests.
+// twoServers is a pool with connections to an old and a new primary. It switches after every inARow requests.
 type twoServers struct {
 	Runner
 	inARow   int64
@@ -56,10 +61,13 @@ func (s *twoServers) Eval(context.Context, string, []string, []string) (any, err
 	return []string{"old", "new"}[(s.requests.Add(1)-1)/s.inARow%2], nil
 }
 
-func TestFailoverIsNoProxyThatShards(t *testing.T) {
-	for inARow := range int64(4) {
-		if found, err := FindSpread(t.Context(), &twoServers{inARow: inARow + 1}, "p:"); found != SpreadUnknown || err == nil {
-			t.Errorf("%d requests in a row on each connection: found %v, %v", inARow+1, found, err)
-		}
+func TestFailoverIsNotMistakenForShardingProxy(t *testing.T) {
+	for inARow := int64(1); inARow <= 4; inARow++ {
+		t.Run(fmt.Sprintf("%d requests in a row", inARow), func(t *testing.T) {
+			spread, err := FindSpread(t.Context(), &twoServers{inARow: inARow}, "p:")
+
+			assert.Error(t, err)
+			assert.Equal(t, spread, SpreadUnknown)
+		})
 	}
 }

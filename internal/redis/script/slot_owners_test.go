@@ -9,21 +9,27 @@ import (
 )
 
 // TestTopologies in cmd/lockkeeper has the real case: a list of locks after a failover.
-func TestSlotOwners(t *testing.T) {
+func TestSlotOwnersOmitsPrimariesWithoutSlots(t *testing.T) {
 	primaries := []string{"dead", "large", "small"}
-	for _, tt := range []struct {
-		last string // the owner of the last slot
-		err  error
-		want []string
+	for name, tt := range map[string]struct {
+		lastOwner string // of the last slot; "large" owns all others
+		err       error
+		want      []string
 	}{
-		{"small", nil, primaries[1:]}, {"large", nil, primaries[1:2]}, {"promoted", nil, primaries}, {"large", errors.New("unhealthy"), primaries},
+		"two owners":    {lastOwner: "small", want: []string{"large", "small"}},
+		"one owner":     {lastOwner: "large", want: []string{"large"}},
+		"unknown owner": {lastOwner: "promoted", want: primaries},
+		"failed lookup": {lastOwner: "large", err: errors.New("unhealthy"), want: primaries},
 	} {
-		got := script.SlotOwners(primaries, func(key string) (string, error) {
-			if script.Slot(key) == script.Slots-1 {
-				return tt.last, tt.err
-			}
-			return "large", nil
+		t.Run(name, func(t *testing.T) {
+			got := script.SlotOwners(primaries, func(key string) (string, error) {
+				if script.Slot(key) == script.Slots-1 {
+					return tt.lastOwner, tt.err
+				}
+				return "large", nil
+			})
+
+			assert.SliceEqual(t, got, tt.want)
 		})
-		assert.SliceEqual(t, got, tt.want, tt.last, tt.err)
 	}
 }
