@@ -178,7 +178,7 @@ func TestCallsOnClosedRedisClientAreNotRetried(t *testing.T) {
 }
 
 // Some of these calls end just after the outage has begun, and some just after it has ended.
-func TestEdgesOfAnOutage(t *testing.T) {
+func TestCallsAroundAnOutageFailOnlyAsUnavailable(t *testing.T) {
 	withDefaultClients(t, func(t *testing.T, app busyApp) {
 		app.delay.Store(int64(5 * time.Millisecond))
 		time.AfterFunc(50*time.Millisecond, app.dropAll)

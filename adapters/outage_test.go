@@ -50,7 +50,7 @@ func countFailedCalls(t *testing.T, locks *lockkeeper.Client, duration time.Dura
 }
 
 // An unresponsive server costs about two connections per second, not one per call.
-func TestCrowdThroughSilence(t *testing.T) {
+func TestOutageCausesNoConnectionStorm(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 	for name, open := range clientsOverLink {
 		runInBubble(t, name, func(t *testing.T, link *faultyLink) {

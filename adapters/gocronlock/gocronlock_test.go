@@ -84,7 +84,7 @@ func (h *host) tick() error {
 	return err
 }
 
-func TestLateClock(t *testing.T) {
+func TestHostWithLateClockDoesNotRepeatJob(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		const lateness = 5 * time.Second
 		punctual, late := newHost(t, server), newHost(t, server)
@@ -111,7 +111,7 @@ func TestLateClock(t *testing.T) {
 }
 
 // Hosts join and leave at random, and their clocks differ by up to 3 s. The job must run once per scheduled time.
-func TestFleet(t *testing.T) {
+func TestChangingFleetRunsEachTickOnce(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locks := newClient(t, server)
 		fleet := make([]*Locker, 5)
@@ -178,7 +178,7 @@ func TestOnlyOneOfSimultaneousHostsRunsTheJob(t *testing.T) {
 	})
 }
 
-func TestTaskIsToldOfALoss(t *testing.T) {
+func TestTaskIsCanceledWhenItsLockIsLost(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locker := NewLocker(newClient(t, server), lockkeeper.WithTTL(300*time.Millisecond))
 		fences := make(chan lockkeeper.Fence, 1)

@@ -110,7 +110,7 @@ func (a *assignment) goRedis() redis.UniversalClient {
 }
 
 // redigo returns a link over a bounded pool, as the adapter's documentation recommends. After a CPU stall, a crowd makes
-// all of its overdue calls at once, and an unbounded pool would open a connection for each. TestCrowdThroughSilence
+// all of its overdue calls at once, and an unbounded pool would open a connection for each. TestOutageCausesNoConnectionStorm
 // covers unbounded pools on a simulated clock.
 func (a *assignment) redigo() *link {
 	route := redigo.DialContextFunc(func(ctx context.Context, _, addr string) (net.Conn, error) {

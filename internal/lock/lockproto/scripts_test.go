@@ -515,7 +515,7 @@ func TestScriptsAgreeInMemory(t *testing.T) {
 }
 
 // Scripts read a wait queue in chunks. The live waiter is just before or just after the end of each chunk.
-func TestLongLinesAgreeInMemory(t *testing.T) {
+func TestLongQueuesAgreeInMemory(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const scanLimit = 1024 // the most waiters that one script reads

@@ -168,7 +168,7 @@ func TestRunReturnsReplyIfReplicasBecomeHidden(t *testing.T) {
 }
 
 // The caller gets an error, is delayed only once, and is protected again as soon as the replica recovers.
-func TestSilentReplicaWithoutOffsets(t *testing.T) {
+func TestUnresponsiveReplicaWithoutOffsetsIsReported(t *testing.T) {
 	redistest.SkipFailoverIfShort(t)
 	t.Parallel()
 	primary, replica := redistest.StartReplicated(t)

@@ -90,7 +90,7 @@ func TestRunSendsSourceOnlyIfNotCached(t *testing.T) {
 	assertRequests(t, redis, support, 2, "EVALSHA "+shebangSHA, "EVAL "+shebang, "EVALSHA "+shebangSHA)
 }
 
-func TestOldServerIsFoundOutOnce(t *testing.T) {
+func TestMissingShebangSupportIsDetectedOnce(t *testing.T) {
 	for name, shebangErr := range shebangErrors {
 		t.Run(name, func(t *testing.T) {
 			redis := &fakeRedis{shebangErr: shebangErr}
