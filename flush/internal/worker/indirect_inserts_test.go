@@ -30,12 +30,14 @@ func postsWithSQL(statement string) flush.Mapping {
 func startAndScan(env *flushtest.Env, name string) {
 	env.T.Helper()
 	env.StartWorker(name, env.Sink, nil)
-	env.WaitForStatus("the first scan has ended", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 })
+	env.WaitForStatus("the first scan has ended", func(s flush.Status) bool {
+		return len(s.Members) > 0 && len(s.Members[0].Scans) > 0
+	})
 	env.WaitForScans()
 }
 
-// wantEventAfterItsPost writes a post and its event to Redis, and waits for the event's row.
-func wantEventAfterItsPost(env *flushtest.Env) {
+// assertEventWaitsForPost writes a post and its event to Redis, and waits for the event's row.
+func assertEventWaitsForPost(env *flushtest.Env) {
 	env.T.Helper()
 	startAndScan(env, "a")
 	env.Do("HSET", "post:7", "likes", 1)
@@ -50,7 +52,8 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 	triggers := map[sqlfence.Dialect][]string{
 		sqlfence.SQLite: {"CREATE TRIGGER add_post AFTER INSERT ON draft BEGIN INSERT INTO post VALUES (NEW.id); END"},
 		sqlfence.Postgres: {
-			"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.post VALUES (NEW.id); RETURN NEW; END'",
+			"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql " +
+				"AS 'BEGIN INSERT INTO public.post VALUES (NEW.id); RETURN NEW; END'",
 			"CREATE TRIGGER add_post AFTER INSERT ON draft FOR EACH ROW EXECUTE FUNCTION add_post()",
 		},
 		sqlfence.MariaDB: {mysqlTrigger},
@@ -65,7 +68,8 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 				env.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)")
 				env.Exec(triggers[env.Database.Kind]...)
 				startAndScan(env.WithJobName("posts").WithMappings(posts), "b")
-				wantEventAfterItsPost(env)
+
+				assertEventWaitsForPost(env)
 			}, lateEvents())
 		})
 	}
@@ -86,10 +90,12 @@ func TestAnotherJobInsertsTheParentOnPostgres(t *testing.T) {
 			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
 				env.CreateChildren("event (post bigint, n bigint")
 				env.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)", "INSERT INTO draft VALUES (7, 0)",
-					"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO post VALUES (7); RETURN NEW; END'",
+					"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql "+
+						"AS 'BEGIN INSERT INTO post VALUES (7); RETURN NEW; END'",
 					"CREATE TRIGGER add_post AFTER INSERT OR UPDATE ON draft FOR EACH ROW EXECUTE FUNCTION add_post()")
 				startAndScan(env.WithJobName("posts").WithMappings(posts), "b")
-				wantEventAfterItsPost(env)
+
+				assertEventWaitsForPost(env)
 			}, lateEvents())
 		})
 	}
@@ -104,8 +110,10 @@ func TestLockedTableInAnotherSchemaDoesNotHoldUpOrphans(t *testing.T) {
 		env.Exec("CREATE SCHEMA history", "CREATE TABLE history.post (id bigserial, likes bigint)")
 		env.WithJobName("posts").WithMappings(postsWithSQL("INSERT INTO history.post VALUES (:id, :likes)")).RunPass()
 		env.HoldLocks("LOCK TABLE history.post")
+
 		env.Do("RPUSH", "events", `{"post":7,"n":1}`)
 		env.StartWorker("a", env.Sink, nil)
+
 		awaitDropped(env, 1)
 	}, lateEvents())
 }
@@ -119,7 +127,8 @@ func TestParentIsWrittenToAPartition(t *testing.T) {
 		env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint) PARTITION BY RANGE (id)",
 			"CREATE TABLE post_1 PARTITION OF post FOR VALUES FROM (0) TO (100)",
 			"CREATE TABLE event (post bigint REFERENCES post, n bigint)")
-		wantEventAfterItsPost(env)
+
+		assertEventWaitsForPost(env)
 	}, slowPosts("post_1"), lateEvents())
 }
 
@@ -128,7 +137,8 @@ func TestUpdateWaitsForAnInsertThroughAView(t *testing.T) {
 	testcost.Long(t, "waits for a second attempt")
 	t.Parallel()
 	views := flush.Mapping{
-		Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
+		Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true,
+		Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
 		Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 	}
 	flushtest.ForDatabases(t, []string{"PostgreSQL", "SQLite"}, func(t *testing.T, env *flushtest.Env) {

@@ -5,15 +5,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// TestEditedMappingsStrandNoMark: a worker with wrong mappings meets a change and a delete. Then the mappings are
-// corrected.
+// A worker with wrong mappings encounters an update and a delete. Both are flushed once the mappings are corrected.
 func TestEditedMappingsStrandNoMark(t *testing.T) {
 	t.Parallel()
 	typo, otherKeys, wide := flushtest.Players(), flushtest.Players(), flushtest.Players()
-	typo.Table, otherKeys.Keys = "playr", "gamer:{id}"
+	typo.Table = "playr"
+	otherKeys.Keys = "gamer:{id}"
 	wide.Keys, wide.Table = "p{id*}", "wide"
 	for name, tt := range map[string]struct {
 		wrong []flush.Mapping
@@ -21,15 +21,24 @@ func TestEditedMappingsStrandNoMark(t *testing.T) {
 	}{
 		"table":   {wrong: []flush.Mapping{typo}},
 		"pattern": {wrong: []flush.Mapping{otherKeys}},
-		"pattern, and a write that changes nothing": {[]flush.Mapping{otherKeys}, func(env *flushtest.Env) {
+		"pattern, and a write that changes nothing": {wrong: []flush.Mapping{otherKeys}, then: func(env *flushtest.Env) {
 			env.DoMarked("player:1", "HDEL", "name")
 			env.WithMappings(otherKeys).RunPass()
 			env.DoMarked("player:1", "HDEL", "name")
 		}},
-		"order":                                  {wrong: []flush.Mapping{wide, flushtest.Players()}},
-		"table, resumed with a released version": {[]flush.Mapping{typo}, func(env *flushtest.Env) { env.Do("HDEL", env.Keys().Control, "mappings", "pause:playr") }},
-		"pattern, with a released version":       {[]flush.Mapping{otherKeys}, func(env *flushtest.Env) { env.Do("HDEL", env.Keys().Control, "mappings") }},
-		"a deleted set of marks":                 {[]flush.Mapping{typo}, func(env *flushtest.Env) { env.Do("DEL", env.Keys().Held("playr")) }},
+		"order": {wrong: []flush.Mapping{wide, flushtest.Players()}},
+		"table, resumed with a released version": {
+			wrong: []flush.Mapping{typo},
+			then:  func(env *flushtest.Env) { env.Do("HDEL", env.Keys().Control, "mappings", "pause:playr") },
+		},
+		"pattern, with a released version": {
+			wrong: []flush.Mapping{otherKeys},
+			then:  func(env *flushtest.Env) { env.Do("HDEL", env.Keys().Control, "mappings") },
+		},
+		"a deleted set of marks": {
+			wrong: []flush.Mapping{typo},
+			then:  func(env *flushtest.Env) { env.Do("DEL", env.Keys().Held("playr")) },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			env, _ := flushtest.NewEnvWithOnePlayer(t)
@@ -39,18 +48,22 @@ func TestEditedMappingsStrandNoMark(t *testing.T) {
 			if tt.then != nil {
 				tt.then(env)
 			}
+
 			e := env.NewEngine(env.Conn, nil)
-			if s, err := e.Status(t.Context()); err != nil || s.Dirty+s.Parked < 2 {
-				t.Errorf("the status is %+v, %v; want two keys that are not flushed", s, err)
-			}
+			status, err := e.Status(t.Context())
+			assert.NoError(t, err)
+			assert.GreaterOrEqual(t, status.Dirty+status.Parked, 2, "both keys must count as unflushed")
+
 			s := env.Begin(e)
 			env.RunPassWith(s)
 			env.RunPassWith(s)
+
 			env.AssertRows(flushtest.SelectPlayers, "2 Bob -")
 			env.AssertDirtyAndParked(0, 0)
-			if s, err := e.Status(t.Context()); err != nil || s.Pauses != nil || env.Do("EXISTS", env.Keys().Held("playr")) != int64(0) {
-				t.Errorf("something of the wrong table is left: %+v, %v", s, err)
-			}
+			status, err = e.Status(t.Context())
+			assert.NoError(t, err)
+			assert.True(t, status.Pauses == nil, "the wrong table's pause must be gone", status.Pauses)
+			env.AssertReply("0", "EXISTS", env.Keys().Held("playr"))
 		})
 	}
 }
@@ -62,9 +75,11 @@ func TestEditReplaysNoOldValue(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 	env.Do("HSET", "views", "post_4", 1)
 	env.RunPass()
-	storetest.Exec(t, env.DB, "INSERT INTO post VALUES (4, 'd', 2, 0)")
+
+	env.Exec("INSERT INTO post VALUES (4, 'd', 2, 0)")
 	env.Config.Mappings[0].NoRow = flush.NoRowPark
 	env.RunPass()
+
 	env.AssertRows(flushtest.SelectViews, "100;200;300;2")
 	env.AssertDirtyAndParked(0, 1)
 }

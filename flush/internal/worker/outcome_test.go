@@ -14,9 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestTimeInAnotherUnit: seconds in a column for milliseconds are stored unchanged, and the log says
-// once that they look wrong.
-func TestTimeInAnotherUnit(t *testing.T) {
+func TestTimestampInWrongUnitIsStoredWithOneWarning(t *testing.T) {
 	m := flushtest.Players()
 	m.Columns = []flush.Column{{Name: "seen", Type: "timestamp(ms)"}, {Name: "made", Type: "timestamp(ms)"}}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
@@ -25,16 +23,18 @@ func TestTimeInAnotherUnit(t *testing.T) {
 	for i := range 3 {
 		env.SetMarked(fmt.Sprint("player:", i), "seen", "1704164645", "made", "1704164645000")
 	}
+
 	env.RunPass()
+
 	env.AssertRows("SELECT DISTINCT seen, made FROM player", "1970-01-20T17:22:44.645000Z 2024-01-02T03:04:05.000000Z")
-	said := log.String()
-	assert.Equal(t, strings.Count(said, "likely=timestamp(s)"), 1)
-	assert.Contains(t, said, "column=seen")
-	assert.NotContains(t, said, "column=made")
+	logged := log.String()
+	assert.Equal(t, strings.Count(logged, "likely=timestamp(s)"), 1, logged)
+	assert.Contains(t, logged, "column=seen")
+	assert.NotContains(t, logged, "column=made")
 }
 
-// TestOptionalFieldWithANamesake: a plain mirror writes NULL and warns once. Other mappings park the key.
-func TestOptionalFieldWithANamesake(t *testing.T) {
+// A plain mirror writes NULL and warns once. Other mappings park the key.
+func TestMissingFieldWithSimilarNameWarnsOrParks(t *testing.T) {
 	t.Parallel()
 	document, stream, named := flushtest.Players(), flushtest.Players(), flushtest.Players()
 	document.Keys, document.Table, document.Source = "document:{id}", "document", flush.Documents
@@ -44,6 +44,7 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, named)
 	var log bytes.Buffer
 	engine := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+
 	for _, id := range []string{"1", "2"} { // in two terms
 		env.SetMarked("player:"+id, "points", "1", "payload", `{"user": {"name": "Cid"}}`)
 		env.SetMarked("player:1"+id, "name", "Bob", "Points", "1")
@@ -54,12 +55,12 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 	}
 	env.DoMarked("document:3", "SET", `["com.example.Player", {"points": 1}]`)
 	env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Parked: 1})
+
 	env.AssertRows(flushtest.SelectPlayers, "1 - 1;2 - 1;11 Bob -;12 Bob -")
 	env.AssertRows("SELECT name, score FROM document UNION ALL SELECT name, score FROM stream", "- 5;- 5;- 7;- 7")
 	env.AssertParked("named:1", "Points")
-	if n := strings.Count(log.String(), "similar name"); n != 4 {
-		t.Errorf("%d warnings about 4 columns:\n%s", n, &log)
-	}
+	assert.Equal(t, strings.Count(log.String(), "similar name"), 4, "one warning per column", log.String())
+
 	found, err := engine.Verify(t.Context(), env.Sink, flush.VerifyOptions{Table: "player"})
 	require.NoError(t, err)
 	assert.Equal(t, found[0].Same, 4)
@@ -82,15 +83,13 @@ func TestDropLimitCountsPartlyCommittedBatch(t *testing.T) {
 	viewMissingPost := func(i int) []any { return []any{"HINCRBY", "views", fmt.Sprint("post_", 100+i), 1} }
 	s := env.NewSession()
 
-	env.DoMany(10, viewMissingPost)
+	env.DoMany(parkAllowance/2, viewMissingPost)
 	env.Do("HINCRBY", "views", "post_1", 1_000_000) // violates a constraint, which splits the batch
 	_, err := s.Pass(ctx)
-	require.Error(t, err, "the pass was not interrupted")
+	require.Error(t, err, "the pass must be interrupted")
 	env.PassUntilIdle(s)
-	env.DoMany(11, viewMissingPost)
+	env.DoMany(parkAllowance/2+1, viewMissingPost)
 	env.PassUntilIdle(s)
 
-	if dropped > 20 {
-		t.Errorf("a mapping that never found a row dropped %d values, want at most 20", dropped)
-	}
+	assert.LessOrEqual(t, dropped, parkAllowance, "the mapping has never found a row")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,13 +21,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-func TestFlush(t *testing.T) {
+func TestPassMirrorsInsertsUpdatesAndDeletes(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.SetMarked("player:1", "name", "Ann", "points", "10")
 		env.SetMarked("player:2", "name", "Bob")
 		env.SetMarked("player:3", "name", "Cid", "points", "30", "other", "x")
 		env.AssertDirtyAndParked(3, 0)
+
 		s := env.NewSession()
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
 		env.AssertRows(flushtest.SelectPlayers, "1 Ann 10;2 Bob -;3 Cid 30")
@@ -49,6 +49,7 @@ func TestFlush(t *testing.T) {
 		env.DeleteMarked("player:1")
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 		env.AssertRows(flushtest.SelectPlayers, "3 Cyd -")
+
 		env.SetMarked("player:1", "name", "Amy")
 		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
 		env.AssertRows(flushtest.SelectPlayers, "1 Amy -;3 Cyd -")
@@ -56,40 +57,42 @@ func TestFlush(t *testing.T) {
 	})
 }
 
-func TestPages(t *testing.T) {
+func TestPassWritesOneTransactionPerBatch(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
-		const n = 123
+		const n, batchSize = 123, 10
 		for i := range n {
 			env.SetMarked(fmt.Sprintf("player:%d", i), "name", fmt.Sprintf("p%d", i), "points", fmt.Sprint(i))
 		}
-		batches, transactions, told := 0, 0, flush.Stats{}
+		var batches, transactions int
+		var traced flush.Stats
 		e := env.NewEngine(env.Conn, func(cfg *flush.Config) {
-			cfg.Batch = 10
+			cfg.Batch = batchSize
 			cfg.Trace.Wrote = func(flush.Stats) { batches++ }
 			cfg.Trace.Transaction = func(tr flush.TransactionTrace) {
 				transactions++
 				if tr.Err == nil && tr.Took > 0 {
-					told.Add(tr.Tables["player"])
+					traced.Add(tr.Tables["player"])
 				}
 			}
 		})
 		env.DeleteMarked("player:0")
+
 		env.AssertStats(env.RunPassWith(env.Begin(e)), flush.Stats{Keys: n, Upserts: n - 1, Deletes: 1})
-		env.AssertStats(told, flush.Stats{Upserts: n - 1, Deletes: 1})
-		if transactions != batches {
-			t.Errorf("%d transactions for %d batches", transactions, batches)
-		}
-		// a batch that is read while another is acknowledged can have fewer keys
-		assert.GreaterOrEqual(t, batches, 13)
-		assert.LessOrEqual(t, batches, 26)
-		env.AssertRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
+		env.AssertStats(traced, flush.Stats{Upserts: n - 1, Deletes: 1})
+		assert.Equal(t, transactions, batches)
+
+		// A batch that is read while another is being acknowledged can have fewer keys.
+		const minBatches = n/batchSize + 1
+		assert.GreaterOrEqual(t, batches, minBatches)
+		assert.LessOrEqual(t, batches, 2*minBatches)
+		env.AssertRows("SELECT count(*), sum(score) FROM player", fmt.Sprint(n-1, n*(n-1)/2))
+		env.AssertRows("SELECT count(*) FROM player WHERE name = concat('p', score) AND id = score", fmt.Sprint(n-1))
 		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
-// TestLargestBatch sends the longest requests that are possible.
-func TestLargestBatch(t *testing.T) {
+func TestPassHandlesLargestBatch(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 5000
@@ -102,6 +105,7 @@ func TestLargestBatch(t *testing.T) {
 			}
 		})
 		e := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Batch = n })
+
 		env.AssertStats(env.RunPassWith(env.Begin(e)), flush.Stats{Keys: n, Upserts: n})
 		env.AssertRows("SELECT count(*) FROM player", fmt.Sprint(n))
 		env.AssertDirtyAndParked(0, 0)
@@ -121,8 +125,8 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 		// pick that moment: a periodic check changes how writes and acknowledgments interleave.
 		lastKey := fmt.Sprintf("player:%d", others)
 		errLastKey := errors.New("the last key is written")
-		tap := flushtest.NewHookConn(env)
-		tap.Before = func(step flushtest.Step, args []string) error {
+		conn := flushtest.NewHookConn(env)
+		conn.Before = func(step flushtest.Step, args []string) error {
 			if step == flushtest.StepAck && strings.Contains(strings.Join(args, " "), lastKey) {
 				return errLastKey
 			}
@@ -130,57 +134,61 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 		}
 
 		steps := 0
-		ctx, giveUp := context.WithCancel(t.Context())
-		defer giveUp()
-		e := env.NewEngine(tap, func(cfg *flush.Config) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		e := env.NewEngine(conn, func(cfg *flush.Config) {
 			cfg.Batch = 1
 			cfg.Trace.Read = func(int) {
 				steps++
 				env.SetMarked("player:0", "points", fmt.Sprint(steps)) // before every write
 				if steps > 10*others {
-					giveUp()
+					cancel()
 				}
 			}
 		})
-		if _, err := env.Begin(e).Pass(ctx); !errors.Is(err, errLastKey) {
-			t.Errorf("the pass ended before it wrote %s: %v", lastKey, err)
-		}
-		if steps > others+2 {
-			t.Errorf("%d steps for %d keys and one that changes all the time", steps, others)
-		}
+
+		_, err := env.Begin(e).Pass(ctx)
+		assert.ErrorIs(t, err, errLastKey, "the pass must reach the last key")
+		assert.LessOrEqual(t, steps, others+2, "the hot key must not be read again and again")
 		env.AssertRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
 		env.AssertDirtyAndParked(2, 0) // the hot key, and the key whose acknowledgment failed
+
 		env.RunPass()
 		env.AssertDirtyAndParked(0, 0)
 		env.AssertRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
 	})
 }
 
-func TestChangedDuringThePass(t *testing.T) {
+// passSteps are the Redis requests of a pass. Tests interfere just before each of them.
+var passSteps = []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck}
+
+func TestChangeDuringPassIsNotLost(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
-		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} { // before it
-			tap := flushtest.NewHookConn(env)
-			s := env.Begin(env.NewEngine(tap, nil))
+		for _, at := range passSteps {
+			conn := flushtest.NewHookConn(env)
+			s := env.Begin(env.NewEngine(conn, nil))
 			env.SetMarked("player:1", "name", "warm up")
 			env.RunPassWith(s)
 
 			env.SetMarked("player:1", "name", "old")
 			env.SetMarked("player:2", "name", "same")
-			changed := 0
-			tap.Before = func(now flushtest.Step, _ []string) error {
-				if now == at && changed == 0 {
-					changed++
+			changed := false
+			conn.Before = func(step flushtest.Step, _ []string) error {
+				if step == at && !changed {
+					changed = true
 					env.SetMarked("player:1", "name", "new")
 				}
 				return nil
 			}
+
 			want := flush.Stats{Keys: 2, Upserts: 2, Changed: 1}
 			if at == flushtest.StepPage {
 				want.Changed = 0
 			}
 			env.AssertStats(env.RunPassWith(s), want)
 			env.AssertDirtyAndParked(want.Changed, 0)
+
 			env.RunPass()
 			env.AssertRows(flushtest.SelectPlayers, "1 new -;2 same -")
 			env.AssertDirtyAndParked(0, 0)
@@ -188,37 +196,39 @@ func TestChangedDuringThePass(t *testing.T) {
 	})
 }
 
-// TestDeletedDuringThePass: a key is deleted, or deleted and created again, between the steps.
-func TestDeletedDuringThePass(t *testing.T) {
+func TestDeleteDuringPassIsNotLost(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
-		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
-			for _, reborn := range []bool{false, true} {
-				tap := flushtest.NewHookConn(env)
-				s := env.Begin(env.NewEngine(tap, nil))
+		for _, at := range passSteps {
+			for _, recreated := range []bool{false, true} {
+				conn := flushtest.NewHookConn(env)
+				s := env.Begin(env.NewEngine(conn, nil))
 				env.SetMarked("player:1", "name", "warm up")
 				env.RunPassWith(s)
 
 				env.SetMarked("player:1", "name", "old", "points", "1")
 				done := false
-				tap.Before = func(now flushtest.Step, _ []string) error {
-					if now == at && !done {
+				conn.Before = func(step flushtest.Step, _ []string) error {
+					if step == at && !done {
 						done = true
 						env.DeleteMarked("player:1")
-						if reborn {
+						if recreated {
 							env.SetMarked("player:1", "name", "new")
 						}
 					}
 					return nil
 				}
+
 				env.RunPassWith(s)
 				env.RunPass()
+
 				want := ""
-				if reborn {
+				if recreated {
 					want = "1 new -"
 				}
 				env.AssertRows(flushtest.SelectPlayers, want)
 				env.AssertDirtyAndParked(0, 0)
+
 				env.DeleteMarked("player:1")
 				env.RunPass()
 			}
@@ -226,8 +236,7 @@ func TestDeletedDuringThePass(t *testing.T) {
 	})
 }
 
-// TestCancelled: a pass whose context ends keeps the marks, and writes no part of a batch.
-func TestCancelled(t *testing.T) {
+func TestCanceledPassWritesNothingAndKeepsKeysDirty(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.SetMarked("player:1", "name", "Ann")
@@ -236,7 +245,9 @@ func TestCancelled(t *testing.T) {
 		s := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) { cancel() }
 		}))
+
 		_, err := s.Pass(ctx)
+
 		assert.ErrorIs(t, err, context.Canceled)
 		assert.NotErrorIs(t, err, sqlfence.ErrFenced)
 		env.AssertRows(flushtest.SelectPlayers, "")
@@ -245,8 +256,8 @@ func TestCancelled(t *testing.T) {
 	})
 }
 
-// TestFullRedis: a worker goes on when Redis is full, and so frees memory.
-func TestFullRedis(t *testing.T) {
+// Flushing is what frees memory.
+func TestPassSucceedsWhenRedisIsFull(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for i := range 200 {
@@ -256,25 +267,29 @@ func TestFullRedis(t *testing.T) {
 	s := env.NewSession()
 	env.Do("CONFIG", "SET", "maxmemory", "1")
 	err := env.Producer.Set(t.Context(), "player:1", "name", "Amy")
-	require.ErrorContains(t, err, "OOM", "Redis is not full")
+	require.ErrorContains(t, err, "OOM", "Redis must be full")
+
 	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 200, Upserts: 200})
 	env.AssertDirtyAndParked(0, 0)
 }
 
-// The keys in the set changed get their versions 1,000 at a time, which must not limit a batch.
+// Keys in the changed set get their versions 1,000 at a time, which must not limit the batch size.
 func TestOwnTransactionsFillABatch(t *testing.T) {
 	t.Parallel()
+	const dirtyKeys = 3000
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
-	env.DoMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
-	env.DoMany(3000, func(i int) []any { return []any{"SADD", env.Keys().Changed, "player:" + strconv.Itoa(i)} })
+	env.DoMany(dirtyKeys, func(i int) []any {
+		return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i}
+	})
+	env.DoMany(dirtyKeys, func(i int) []any { return []any{"SADD", env.Keys().Changed, "player:" + strconv.Itoa(i)} })
+
 	var batches []int
 	env.PassUntilIdle(env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 		cfg.Batch = flush.MaxBatch
 		cfg.Trace.Read = func(keys int) { batches = append(batches, keys) }
 	})))
-	if !slices.Equal(batches, []int{3000}) {
-		t.Errorf("the batches have %v keys", batches)
-	}
+
+	assert.SliceEqual(t, batches, []int{dirtyKeys})
 }
 
 // BenchmarkFlush flushes 20,000 changed keys of three columns from a real server into a new file, in
@@ -287,26 +302,17 @@ func BenchmarkFlush(b *testing.B) {
 			defer func() { _ = rdb.Close() }()
 			conn := goredisconn.New(rdb)
 			db, _, err := store.Open(b.Context(), "sqlite:"+b.TempDir()+"/bench.db")
-			if err != nil {
-				b.Fatal(err)
-			}
+			require.NoError(b, err)
 			defer func() { _ = db.Close() }()
 			mappings := []flush.Mapping{flushtest.Players()}
 			sink, err := flush.NewSQL(db, sqlfence.SQLite, mappings)
-			if err != nil {
-				b.Fatal(err)
-			}
-			if err := sink.Migrate(b.Context()); err != nil {
-				b.Fatal(err)
-			}
+			require.NoError(b, err)
+			require.NoError(b, sink.Migrate(b.Context()))
 			engine, err := flush.New(conn, sink, flush.Config{Job: flushtest.JobName, Mappings: mappings, Batch: batch})
-			if err != nil {
-				b.Fatal(err)
-			}
+			require.NoError(b, err)
 			session, err := engine.Begin(b.Context(), storetest.NewHolder(1))
-			if err != nil {
-				b.Fatal(err)
-			}
+			require.NoError(b, err)
+
 			for b.Loop() {
 				b.StopTimer()
 				_, err := rdb.Pipelined(b.Context(), func(p redis.Pipeliner) error {
@@ -320,9 +326,10 @@ func BenchmarkFlush(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
+
 				b.StartTimer()
 				if stats, err := session.Pass(b.Context()); err != nil || stats.Upserts != keys {
-					b.Fatalf("%+v, %v", stats, err)
+					b.Fatalf("got %+v and the error %v, want %d upserts", stats, err, keys)
 				}
 			}
 			b.ReportMetric(float64(keys*b.N)/b.Elapsed().Seconds(), "rows/s")

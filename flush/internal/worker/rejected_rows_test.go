@@ -13,56 +13,62 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// family has a mapping of children before the mapping of their parents.
-func family() []flush.Mapping {
-	m := flush.Mapping{Keys: "child:{id}", Table: "child", Key: []flush.Column{{Name: "id", Type: flush.Int64}},
-		Columns: []flush.Column{{Name: "parent", Type: flush.Int64}}}
-	log := flush.Mapping{Keys: "log:{id}", Table: "log", Source: flush.Streams, Key: []flush.Column{{Name: "id", Type: flush.Int64}},
-		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "parent", Type: flush.Int64}}}
-	return []flush.Mapping{m, log, flushtest.Players()}
+// foreignKeyMappings lists two child mappings before the mapping of their parents.
+func foreignKeyMappings() []flush.Mapping {
+	id := flushtest.Columns("id int64")
+	child := flush.Mapping{Keys: "child:{id}", Table: "child", Key: id, Columns: flushtest.Columns("parent int64")}
+	log := flush.Mapping{
+		Keys: "log:{id}", Table: "log", Source: flush.Streams,
+		Key: id, Columns: flushtest.Columns("entry text id", "parent int64"),
+	}
+	return []flush.Mapping{child, log, flushtest.Players()}
 }
 
 // exactCollation has the collations that compare all bytes.
-var exactCollation = map[sqlfence.Dialect]string{sqlfence.MariaDB: "utf8mb4_nopad_bin", sqlfence.MySQL: "utf8mb4_0900_bin"}
+var exactCollation = map[sqlfence.Dialect]string{
+	sqlfence.MariaDB: "utf8mb4_nopad_bin",
+	sqlfence.MySQL:   "utf8mb4_0900_bin",
+}
 
-// familyWorld makes a world with the tables of family.
-func familyWorld(t *testing.T, database storetest.Database, deferred string) *flushtest.Env {
+// newForeignKeyEnv creates the tables of foreignKeyMappings, and appends deferred to their foreign keys.
+func newForeignKeyEnv(t *testing.T, database storetest.Database, deferred string) *flushtest.Env {
 	t.Helper()
-	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), family()...)
+	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), foreignKeyMappings()...)
 	entry := "VARCHAR(100)"
 	if database.IsMySQL() {
 		entry = "VARCHAR(100) CHARACTER SET utf8mb4 COLLATE " + exactCollation[database.Kind]
 	}
-	for name, columns := range map[string]string{"child": "id BIGINT PRIMARY KEY", "log": "id BIGINT, entry " + entry} {
-		text := "CREATE TABLE " + name + " (" + columns + ", parent BIGINT, lockkeeper_version BIGINT"
-		if name == "log" {
-			text += ", PRIMARY KEY (id, entry)"
-		}
-		storetest.Exec(t, env.DB, text+", FOREIGN KEY (parent) REFERENCES player (id) "+deferred+")")
-	}
+
+	const columns = "parent BIGINT, lockkeeper_version BIGINT"
+	foreignKey := "FOREIGN KEY (parent) REFERENCES player (id) " + deferred
+	env.Exec(
+		fmt.Sprintf("CREATE TABLE child (id BIGINT PRIMARY KEY, %s, %s)", columns, foreignKey),
+		fmt.Sprintf("CREATE TABLE log (id BIGINT, entry %s, %s, PRIMARY KEY (id, entry), %s)", entry, columns, foreignKey),
+	)
 	return env
 }
 
-// onFamilies runs a test on all databases, and on some that check references only at the commit.
-func onFamilies(t *testing.T, test func(t *testing.T, env *flushtest.Env)) {
+// forEachForeignKeyEnv runs a test on all databases, and again with deferred foreign keys where they are supported.
+func forEachForeignKeyEnv(t *testing.T, test func(t *testing.T, env *flushtest.Env)) {
 	t.Helper()
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) { test(t, familyWorld(t, database, "")) })
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		test(t, newForeignKeyEnv(t, database, ""))
+	})
 	t.Run("deferred", func(t *testing.T) {
 		storetest.ForDatabases(t, storetest.Kinds[:2], func(t *testing.T, database storetest.Database) {
-			test(t, familyWorld(t, database, "DEFERRABLE INITIALLY DEFERRED"))
+			test(t, newForeignKeyEnv(t, database, "DEFERRABLE INITIALLY DEFERRED"))
 		})
 	})
 }
 
-// TestForeignKeys: a row that refers to a later row waits for it, and does not hold up other
-// rows.
-func TestForeignKeys(t *testing.T) {
+func TestChildWaitsForParentWithoutBlockingOtherRows(t *testing.T) {
 	t.Parallel()
-	onFamilies(t, foreignKeys)
+	forEachForeignKeyEnv(t, testChildWaitsForParent)
 }
 
-func foreignKeys(t *testing.T, env *flushtest.Env) {
+func testChildWaitsForParent(t *testing.T, env *flushtest.Env) {
 	s := env.NewSession()
+
 	// Both are in one batch, and either can come first.
 	env.SetMarked("child:1", "parent", "1")
 	env.DoMarked("log:1", "XADD", "1-1", "parent", "1")
@@ -77,15 +83,17 @@ func foreignKeys(t *testing.T, env *flushtest.Env) {
 	}
 	env.DoMarked("log:2", "XADD", "2-9", "parent", "1")
 	env.RunPassWith(s)
-	env.AssertTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;3 1", "entry, parent FROM log WHERE id = 2": "2-9 1"})
-	st, err := env.NewEngine(env.Conn, nil).Status(t.Context())
-	assert.NoError(t, err)
-	assert.Equal(t, st.Waiting, 2)
-	assert.Equal(t, st.Dirty, 2)
-	assert.Equal(t, st.Parked, 0)
+	env.AssertRows("SELECT id, parent FROM child ORDER BY id", "1 1;3 1")
+	env.AssertRows("SELECT entry, parent FROM log WHERE id = 2", "2-9 1")
+	status := env.ReadStatus()
+	assert.Equal(t, status.Waiting, 2)
+	assert.Equal(t, status.Dirty, 2)
+	assert.Equal(t, status.Parked, 0)
+
 	env.SetMarked("player:2", "name", "Bob")
 	env.PassUntilFlushed(s)
-	env.AssertTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;2 2;3 1", "entry, parent FROM log WHERE id = 1 ORDER BY entry": "1-1 1;2-0 1;2-1 2;2-2 1"})
+	env.AssertRows("SELECT id, parent FROM child ORDER BY id", "1 1;2 2;3 1")
+	env.AssertRows("SELECT entry, parent FROM log WHERE id = 1 ORDER BY entry", "1-1 1;2-0 1;2-1 2;2-2 1")
 	env.AssertDirtyAndParked(0, 0)
 
 	// A parent with children is not deleted until they are gone.
@@ -93,52 +101,56 @@ func foreignKeys(t *testing.T, env *flushtest.Env) {
 	env.RunPassWith(s)
 	env.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
 	env.SetMarked("child:2", "parent", "1")
-	storetest.Exec(t, env.DB, "DELETE FROM log WHERE parent = 2")
+	env.Exec("DELETE FROM log WHERE parent = 2")
 	env.PassUntilFlushed(s)
 	env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
-// TestAttemptsAreASecondApart: the passes themselves bring back a row that waits, but not at once.
+// Passes retry a waiting row by themselves, but not immediately.
 func TestAttemptsAreASecondApart(t *testing.T) {
 	t.Parallel()
-	env := familyWorld(t, storetest.NewDatabase(t, "SQLite"), "")
+	env := newForeignKeyEnv(t, storetest.NewDatabase(t, "SQLite"), "")
 	env.SetMarked("child:9", "parent", "9")
+
 	began := time.Now()
 	s := env.NewSession()
 	for range 3 {
 		env.WaitFor("the row is tried", func() bool { return env.RunPassWith(s).Held > 0 })
 	}
-	if took := time.Since(began); took < 2*time.Second {
-		t.Errorf("three attempts took only %s", took)
-	}
+
+	assert.GreaterOrEqual(t, time.Since(began), 2*time.Second, "duration of three attempts")
 }
 
-// TestParentNeverComes: a row is parked at its tenth attempt.
-func TestParentNeverComes(t *testing.T) {
+func TestRowWithoutParentIsParkedAtTenthAttempt(t *testing.T) {
 	t.Parallel()
-	onFamilies(t, func(t *testing.T, env *flushtest.Env) {
+	forEachForeignKeyEnv(t, func(t *testing.T, env *flushtest.Env) {
 		s := env.NewSession()
 		env.SetMarked("player:1", "name", "Ann")
 		env.RunPassWith(s)
 		env.SetMarked("child:9", "parent", "9")
 		env.DoMarked("log:1", "XADD", "3-0", "parent", "9")
 		env.DoMarked("log:1", "XADD", "3-1", "parent", "1")
+
 		for range 10 {
 			env.AssertDirtyAndParked(2, 0)
 			env.SkipRetryDelay()
 			env.RunPassWith(s)
 		}
+
 		env.AssertDirtyAndParked(0, 2)
-		list := env.AllParked()
-		code := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452"}[env.Database.Kind]
-		require.Len(t, list, 2)
-		require.Equal(t, list[0].Name(), "child:9")
-		require.Equal(t, list[1].Name(), "log:1 entry 3-0")
-		require.Equal(t, list[0].Code, code)
-		require.Equal(t, list[1].Code, code)
+		parked := env.AllParked()
+		code := map[sqlfence.Dialect]string{
+			sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452",
+		}[env.Database.Kind]
+		require.Len(t, parked, 2)
+		require.Equal(t, parked[0].Name(), "child:9")
+		require.Equal(t, parked[1].Name(), "log:1 entry 3-0")
+		require.Equal(t, parked[0].Code, code)
+		require.Equal(t, parked[1].Code, code)
 		env.AssertRows("SELECT entry FROM log", "3-1")
+
 		env.SetMarked("player:9", "name", "Ida")
-		env.RetryParked(list...)
+		env.RetryParked(parked...)
 		env.PassUntilFlushed(s)
 		env.AssertDirtyAndParked(0, 0)
 		env.AssertTables(map[string]string{"id, parent FROM child": "9 9", "entry FROM log ORDER BY entry": "3-0;3-1"})
@@ -150,36 +162,41 @@ func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
 	t.Parallel()
 	const orphans = 150
 	for name, takes := range map[string]bool{"marked": false, "taken": true} {
-		m := flush.Mapping{Keys: "child:{id}", Source: flush.Strings, Take: takes, Write: flush.Insert, Table: "child", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("parent int64")}
+		m := flush.Mapping{
+			Keys: "child:{id}", Source: flush.Strings, Take: takes, Write: flush.Insert, Table: "child",
+			Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("parent int64"),
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
-				env.Exec("CREATE TABLE parent (id bigint PRIMARY KEY)", "CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES parent (id))",
+				env.Exec("CREATE TABLE parent (id bigint PRIMARY KEY)",
+					"CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES parent (id))",
 					"CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.005); RETURN NULL; END'",
 					"CREATE TRIGGER slow BEFORE INSERT ON child FOR EACH STATEMENT EXECUTE FUNCTION slow()")
 				for id := range orphans {
 					env.DoMarked(fmt.Sprint("child:", id), "SET", "1")
 				}
-				failures, most := 0, 0
+
+				failures, maxFailures := 0, 0
 				s := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 					cfg.Batch = 1000
 					cfg.Trace.Read = func(int) { failures = 0 }
 					cfg.Trace.Transaction = func(tx flush.TransactionTrace) {
 						if tx.Err != nil {
 							failures++
-							most = max(most, failures)
+							maxFailures = max(maxFailures, failures)
 						}
 					}
 				}))
 				env.RunPassWith(s)
-				most = 0
+
+				maxFailures = 0
 				env.WaitFor("some are tried again", func() bool {
 					env.RunPassWith(s)
-					return most > 0
+					return maxFailures > 0
 				})
-				if most > orphans/2 {
-					t.Errorf("one batch has kept other rows waiting for %d refusals", most)
-				}
+				assert.LessOrEqual(t, maxFailures, orphans/2, "the failed transactions of one batch delay all other rows")
+
 				env.Exec("INSERT INTO parent VALUES (1)")
 				env.WaitFor("all are written", func() bool {
 					env.RunPassWith(s)
@@ -190,32 +207,48 @@ func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
 	}
 }
 
-// TestRowsWithoutParentsDoNotHoldUpOthers: every 50th of 3,000 members or entries refers to a missing row.
+// Every 50th of 3,000 members or entries refers to a missing row.
 func TestRowsWithoutParentsDoNotHoldUpOthers(t *testing.T) {
 	t.Parallel()
-	parent := flush.Column{Name: "parent", Type: flush.Int64}
-	for fill, m := range map[string]flush.Mapping{
-		"redis.call('HSET', 'child', 'c' .. i, parent)": {Keys: "child", Each: &flush.Each{Name: "{name}"}, Table: "child",
-			Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "parent", Field: "value", Type: flush.Int64}}},
-		"redis.call('XADD', 'child', '*', 'name', 'c' .. i, 'parent', parent)": {Keys: "child", Source: flush.Streams, Table: "child",
-			Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{parent}},
+	key := flushtest.Columns("name text")
+	for name, tt := range map[string]struct {
+		mapping flush.Mapping
+		add     string // Lua code that adds child i
+	}{
+		"hash": {
+			mapping: flush.Mapping{
+				Keys: "child", Each: &flush.Each{Name: "{name}"}, Table: "child",
+				Key: key, Columns: flushtest.Columns("parent int64 value"),
+			},
+			add: "redis.call('HSET', 'child', 'c' .. i, parent)",
+		},
+		"stream": {
+			mapping: flush.Mapping{
+				Keys: "child", Source: flush.Streams, Table: "child", Key: key, Columns: flushtest.Columns("parent int64"),
+			},
+			add: "redis.call('XADD', 'child', '*', 'name', 'c' .. i, 'parent', parent)",
+		},
 	} {
-		env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-		storetest.Exec(t, env.DB, "CREATE TABLE parent (id bigint PRIMARY KEY); INSERT INTO parent VALUES (1)")
-		storetest.Exec(t, env.DB, "CREATE TABLE child (name text PRIMARY KEY, parent bigint REFERENCES parent (id))")
-		env.Do("EVAL", "for i = 1, 3000 do local parent = i % 50 == 0 and 2 or 1 "+fill+" end", 0)
-		s := env.NewSession()
-		env.RunPassWith(s)
-		env.AssertRows("SELECT count(*) FROM child", "2940")
-		status := env.ReadStatus()
-		assert.Equal(t, status.Waiting, 1)
-		assert.LessOrEqual(t, status.Parked, 0)
-		assert.LessOrEqual(t, len(status.Pauses), 0)
-		storetest.Exec(t, env.DB, "INSERT INTO parent VALUES (2)")
-		env.WaitFor("the key is flushed", func() bool {
+		t.Run(name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
+			env.Exec("CREATE TABLE parent (id bigint PRIMARY KEY); INSERT INTO parent VALUES (1)")
+			env.Exec("CREATE TABLE child (name text PRIMARY KEY, parent bigint REFERENCES parent (id))")
+			env.Do("EVAL", "for i = 1, 3000 do local parent = i % 50 == 0 and 2 or 1 "+tt.add+" end", 0)
+
+			s := env.NewSession()
 			env.RunPassWith(s)
-			return flushtest.IsFlushed(env.ReadStatus())
+			env.AssertRows("SELECT count(*) FROM child", fmt.Sprint(3000-3000/50))
+			status := env.ReadStatus()
+			assert.Equal(t, status.Waiting, 1)
+			assert.Equal(t, status.Parked, 0)
+			assert.Len(t, status.Pauses, 0)
+
+			env.Exec("INSERT INTO parent VALUES (2)")
+			env.WaitFor("the key is flushed", func() bool {
+				env.RunPassWith(s)
+				return flushtest.IsFlushed(env.ReadStatus())
+			})
+			env.AssertRows("SELECT count(*) FROM child", "3000")
 		})
-		env.AssertRows("SELECT count(*) FROM child", "3000")
 	}
 }

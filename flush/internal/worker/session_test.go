@@ -7,29 +7,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestStaleSession: another worker takes over at each step of a pass.
-func TestStaleSession(t *testing.T) {
+// Another worker takes over at each step of a pass.
+func TestStaleSessionIsFencedAtEveryStep(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
-			tap := flushtest.NewHookConn(env)
-			stale := env.Begin(env.NewEngine(tap, nil))
+		for _, at := range passSteps {
+			conn := flushtest.NewHookConn(env)
+			stale := env.Begin(env.NewEngine(conn, nil))
 			env.SetMarked("player:1", "name", "warm up")
 			env.RunPassWith(stale)
 
 			env.SetMarked("player:1", "name", "old")
 			var current *flush.Session
-			tap.Before = func(now flushtest.Step, _ []string) error {
-				if now == at && current == nil {
+			conn.Before = func(step flushtest.Step, _ []string) error {
+				if step == at && current == nil {
 					current = env.NewSession()
 				}
 				return nil
 			}
+
 			_, err := stale.Pass(t.Context())
 			if at == flushtest.StepAck {
 				flushtest.AssertFenced(t, err, "Redis has epoch")
@@ -39,6 +39,7 @@ func TestStaleSession(t *testing.T) {
 				env.AssertRows(flushtest.SelectPlayers, "1 warm up -")
 			}
 			env.AssertDirtyAndParked(1, 0) // the mark is left to the new worker
+
 			env.SetMarked("player:1", "name", "new")
 			env.AssertStats(env.RunPassWith(current), flush.Stats{Keys: 1, Upserts: 1})
 			env.AssertRows(flushtest.SelectPlayers, "1 new -")
@@ -53,6 +54,7 @@ func TestStaleSession(t *testing.T) {
 			_, err = stale.Pass(t.Context())
 			flushtest.AssertFenced(t, err, "Redis has epoch")
 			env.AssertDirtyAndParked(1, 0)
+
 			env.DeleteMarked("player:1")
 			env.DeleteMarked("player:2")
 			env.RunPassWith(current)
@@ -60,9 +62,8 @@ func TestStaleSession(t *testing.T) {
 	})
 }
 
-// TestResurrection: a stale worker has read a value. Before it writes the row, the next worker
-// deletes it.
-func TestResurrection(t *testing.T) {
+// The stale worker reads a value, and its successor deletes the row before that value is written.
+func TestStaleWorkerCannotResurrectDeletedRow(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.SetMarked("player:1", "name", "Ann")
@@ -74,38 +75,38 @@ func TestResurrection(t *testing.T) {
 				env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 			}
 		}))
+
 		_, err := stale.Pass(t.Context())
+
 		flushtest.AssertFenced(t, err, "is claimed with fence")
 		env.AssertRows(flushtest.SelectPlayers, "")
 		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
-func TestEpochKeyIsForeign(t *testing.T) {
+func TestBeginReportsInvalidEpochKey(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	env.Do("SET", env.Keys().Epoch, "x")
+
 	_, err := env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(1))
-	require.Error(t, err)
-	require.NotErrorIs(t, err, sqlfence.ErrFenced)
-	assert.Contains(t, err.Error(), env.Keys().Epoch)
+
+	assert.ErrorContains(t, err, env.Keys().Epoch)
+	assert.NotErrorIs(t, err, sqlfence.ErrFenced)
 }
 
-// After a database has started to count again, no worker has the epoch of an earlier
-// one.
-func TestEpochsNeverMeet(t *testing.T) {
+func TestEpochIncreasesAfterFenceRowIsLost(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	first := env.NewSession().Epoch()
-	_, err := env.DB.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
-	require.NoError(t, err)
+
+	env.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
+
 	assert.Greater(t, env.NewSession().Epoch(), first)
 }
 
-// TestFenceTableLost: Redis and the database have lost the epoch, and the rows have a later one. The
-// worker writes them all the same: the fence decides whether a worker may write, and not the version of
-// a row.
-func TestFenceTableLost(t *testing.T) {
+// The fencing token decides whether a worker may write, not the version of a row.
+func TestRowsOfLaterEpochAreWrittenAfterEpochIsLost(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.NewSession()
@@ -113,7 +114,7 @@ func TestFenceTableLost(t *testing.T) {
 		env.SetMarked("player:1", "name", "Ann")
 		env.SetMarked("player:2", "name", "Bob")
 		env.RunPass() // epoch 3
-		storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
+		env.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
 		env.Do("DEL", env.Keys().Epoch)
 
 		env.SetMarked("player:1", "name", "Amy")
@@ -124,7 +125,5 @@ func TestFenceTableLost(t *testing.T) {
 }
 
 func TestMaxBatchMatchesPublicLimit(t *testing.T) {
-	if worker.MaxBatch != flush.MaxBatch {
-		t.Errorf("worker.MaxBatch is %d, but flush.MaxBatch is %d", worker.MaxBatch, flush.MaxBatch)
-	}
+	assert.Equal(t, worker.MaxBatch, flush.MaxBatch)
 }

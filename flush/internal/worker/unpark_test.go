@@ -7,21 +7,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
-func TestParkedEntryGoesWithItsCause(t *testing.T) {
+func TestEntryIsUnparkedWhenItsCauseIsGone(t *testing.T) {
 	t.Parallel()
 	id, n := flushtest.Columns("id int64"), flushtest.Columns("n int64")
 	mappings := []flush.Mapping{
 		{Keys: "whole:{id}", Source: flush.Strings, Follow: true, Table: "whole", Create: true, Key: id, Columns: n},
 		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Table: "fields", Create: true, Key: id, Columns: n},
-		{Keys: "members", Source: flush.Sets, Missing: flush.Delete, Table: "members", Create: true, Columns: flushtest.Columns("member int64")},
-		{Keys: "log:{id}", Source: flush.Streams, Follow: true, Table: "log", Create: true, Key: id, Columns: append(flushtest.Columns("entry text id"), n...)},
-		{Keys: "kept:{id}", Source: flush.Strings, Take: true, KeepKeys: true, Table: "kept", Create: true, Key: id, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}}},
+		{
+			Keys: "members", Source: flush.Sets, Missing: flush.Delete, Table: "members", Create: true,
+			Columns: flushtest.Columns("member int64"),
+		},
+		{
+			Keys: "log:{id}", Source: flush.Streams, Follow: true, Table: "log", Create: true,
+			Key: id, Columns: append(flushtest.Columns("entry text id"), n...),
+		},
+		{
+			Keys: "kept:{id}", Source: flush.Strings, Take: true, KeepKeys: true, Table: "kept", Create: true,
+			Key: id, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
+		},
 		{Keys: "queue", Source: flush.Lists, Take: true, Table: "queue", Create: true, Columns: n},
 	}
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		s := env.NewSession()
 		env.Do("RPUSH", "queue", "bad")
 		env.Do("SADD", env.Keys().Changed, "typo:1")
+
 		for _, entryID := range []string{"1-1", "2-1"} { // the same values are parked again when they come back
 			env.Do("MSET", "whole:1", "bad", "kept:1", "bad")
 			env.Do("HSET", "fields", 1, "bad", 2, 2)
@@ -29,7 +39,7 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 			env.Do("XADD", "log:1", entryID, "n", "bad")
 			env.RunPassWith(s)
 			env.RunPassWith(s)
-			env.AssertDirtyAndParked(0, 7)
+			env.AssertDirtyAndParked(0, len(mappings)+1) // one entry per mapping, and the typo
 
 			env.Do("DEL", "whole:1")
 			env.Do("SET", "kept:1", 3)
@@ -37,7 +47,7 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 			env.Do("SREM", "members", "12.5 %")
 			env.Do("XDEL", "log:1", entryID)
 			env.RunPassWith(s)
-			env.AssertDirtyAndParked(0, 2)
+			env.AssertDirtyAndParked(0, 2) // the consumed entry and the typo
 			env.AssertParked("typo:1", "no mapping matches")
 		}
 	}, mappings...)
@@ -48,8 +58,14 @@ func TestVanishedParkedValueIsALoss(t *testing.T) {
 	id, n := flushtest.Columns("id int64"), flushtest.Columns("n int64")
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t),
 		flush.Mapping{Keys: "whole:{id}", Source: flush.Strings, Table: "whole", Create: true, Key: id, Columns: n},
-		flush.Mapping{Keys: "deleted:{id}", Source: flush.Strings, Missing: flush.Delete, Table: "deleted", Create: true, Key: id, Columns: n},
-		flush.Mapping{Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true, Key: id, Columns: append(flushtest.Columns("entry text id"), n...)},
+		flush.Mapping{
+			Keys: "deleted:{id}", Source: flush.Strings, Missing: flush.Delete, Table: "deleted", Create: true,
+			Key: id, Columns: n,
+		},
+		flush.Mapping{
+			Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true,
+			Key: id, Columns: append(flushtest.Columns("entry text id"), n...),
+		},
 	)
 	for _, key := range []string{"whole:1", "whole:2", "whole:3", "whole:4", "deleted:1"} {
 		env.DoMarked(key, "SET", "bad")
@@ -57,6 +73,7 @@ func TestVanishedParkedValueIsALoss(t *testing.T) {
 	env.DoMarked("log:1", "XADD", "1-1", "n", "bad")
 	s := env.NewSession()
 	env.RunPassWith(s)
+
 	env.DeleteMarked("whole:1") // these three lose nothing
 	env.DoMarked("whole:2", "SET", "2")
 	env.Do("DEL", "deleted:1")

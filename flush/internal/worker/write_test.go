@@ -25,34 +25,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A cutter is a network that breaks a connection exactly where its client commits.
-type cutter struct {
-	t      *testing.T
-	target string
-	listen net.Listener
-	wg     sync.WaitGroup
+// A commitProxy is a TCP proxy that disrupts a connection exactly when its client commits.
+type commitProxy struct {
+	target   string
+	listener net.Listener
+	wg       sync.WaitGroup
 
-	mu    sync.Mutex
-	how   string // what happens to the next commit: "" for nothing, or one of cuts
-	seen  int    // how many commits were cut
-	conns []net.Conn
+	mu       sync.Mutex
+	fault    string // what happens to the next commit: "" for nothing
+	injected int    // the number of disrupted commits
+	conns    []net.Conn
 }
 
-// cuts are the ways to cut a commit.
+// The faults that can be injected into a commit.
 const (
-	cutBefore = "the commit does not arrive"
-	cutAfter  = "its answer does not arrive"
-	cutHold   = "it is held up"
+	dropCommit  = "the commit does not arrive"
+	dropReply   = "its reply does not arrive"
+	blockCommit = "it is held up"
 )
 
-// newCutter puts a cutter before a server, and returns the URL of the cutter.
-func newCutter(t *testing.T, text string) (*cutter, string) {
+// newCommitProxy starts a proxy for a database, and returns the URL that leads through it.
+func newCommitProxy(t *testing.T, text string) (*commitProxy, string) {
 	t.Helper()
 	u, err := url.Parse(text)
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	c := &cutter{t: t, target: u.Host, listen: l}
+
+	c := &commitProxy{target: u.Host, listener: l}
 	c.wg.Go(c.accept)
 	t.Cleanup(func() {
 		_ = l.Close()
@@ -63,25 +63,26 @@ func newCutter(t *testing.T, text string) (*cutter, string) {
 		c.mu.Unlock()
 		c.wg.Wait()
 	})
+
 	u.Host = l.Addr().String()
 	return c, u.String()
 }
 
-func (c *cutter) next(how string) {
+func (c *commitProxy) injectFault(fault string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.how, c.seen = how, 0
+	c.fault, c.injected = fault, 0
 }
 
-func (c *cutter) times() int {
+func (c *commitProxy) faultCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.seen
+	return c.injected
 }
 
-func (c *cutter) accept() {
+func (c *commitProxy) accept() {
 	for {
-		client, err := c.listen.Accept()
+		client, err := c.listener.Accept()
 		if err != nil {
 			return
 		}
@@ -93,16 +94,16 @@ func (c *cutter) accept() {
 		c.mu.Lock()
 		c.conns = append(c.conns, client, server)
 		c.mu.Unlock()
-		answered := make(chan struct{}, 1) // the server has answered
-		c.wg.Go(func() { c.requests(client, server, answered) })
-		c.wg.Go(func() { c.replies(server, client, answered) })
+		replied := make(chan struct{}, 1) // the server has replied
+		c.wg.Go(func() { c.forwardRequests(client, server, replied) })
+		c.wg.Go(func() { c.forwardReplies(server, client, replied) })
 	}
 }
 
-// replies passes answers on, or drops them after a cut.
-func (c *cutter) replies(server, client net.Conn, answered chan<- struct{}) {
+// forwardReplies copies the server's replies to the client, until either side closes.
+func (c *commitProxy) forwardReplies(server, client net.Conn, replied chan<- struct{}) {
 	defer func() { _ = client.Close() }()
-	defer close(answered)
+	defer close(replied)
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := server.Read(buf)
@@ -110,7 +111,7 @@ func (c *cutter) replies(server, client net.Conn, answered chan<- struct{}) {
 			return
 		}
 		select {
-		case answered <- struct{}{}:
+		case replied <- struct{}{}:
 		default:
 		}
 		if _, err := client.Write(buf[:n]); err != nil {
@@ -119,7 +120,7 @@ func (c *cutter) replies(server, client net.Conn, answered chan<- struct{}) {
 	}
 }
 
-func (c *cutter) requests(client, server net.Conn, answered <-chan struct{}) {
+func (c *commitProxy) forwardRequests(client, server net.Conn, replied <-chan struct{}) {
 	defer func() { _ = server.Close() }()
 	buf := make([]byte, 64<<10)
 	for {
@@ -127,21 +128,21 @@ func (c *cutter) requests(client, server net.Conn, answered <-chan struct{}) {
 		if err != nil {
 			return
 		}
-		switch how := c.commits(buf[:n]); how {
-		case cutBefore:
+		switch c.faultFor(buf[:n]) {
+		case dropCommit:
 			_ = client.Close()
 			return
-		case cutHold:
-			for range answered { // until the server ends the session, even if the client gives up
+		case blockCommit:
+			for range replied { // until the server ends the session, even if the client gives up
 			}
 			return
-		case cutAfter:
+		case dropReply:
 			_ = client.Close()
-			for len(answered) > 0 {
-				<-answered
+			for len(replied) > 0 {
+				<-replied
 			}
 			if _, err := server.Write(buf[:n]); err == nil {
-				<-answered // the transaction is committed
+				<-replied // the transaction is committed
 			}
 			return
 		}
@@ -151,85 +152,91 @@ func (c *cutter) requests(client, server net.Conn, answered <-chan struct{}) {
 	}
 }
 
-// commits returns how to cut a message, or "".
-func (c *cutter) commits(message []byte) string {
+// faultFor returns the fault to inject into a message, or "".
+func (c *commitProxy) faultFor(message []byte) string {
+	const maxCommitSize = 40 // longer messages merely contain the word
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.how == "" || len(message) > 40 || !bytes.Contains(bytes.ToLower(message), []byte("commit")) {
+	if c.fault == "" || len(message) > maxCommitSize || !bytes.Contains(bytes.ToLower(message), []byte("commit")) {
 		return ""
 	}
-	how := c.how
-	c.how = ""
-	c.seen++
-	return how
+	fault := c.fault
+	c.fault = ""
+	c.injected++
+	return fault
 }
 
-// TestCutAtCommit: the worker does not know whether the transaction is committed. So it does not
-// acknowledge the batch, and writes it again.
-func TestCutAtCommit(t *testing.T) {
+// The worker can't know whether the transaction committed, so it must not acknowledge the batch.
+func TestBatchIsRewrittenAfterDisconnectAtCommit(t *testing.T) {
 	t.Parallel()
 	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, env *flushtest.Env) {
-		cut, through := newCutter(t, env.Database.URL)
-		env.Sink = env.NewSink(storetest.Database{Kind: env.Database.Kind, URL: through, LongTimeouts: true}.Open(t))
+		proxy, proxyURL := newCommitProxy(t, env.Database.URL)
+		env.Sink = env.NewSink(storetest.Database{Kind: env.Database.Kind, URL: proxyURL, LongTimeouts: true}.Open(t))
 		s := env.NewSession()
 		env.SetMarked("player:1", "points", "9")
 		env.RunPassWith(s)
-		for i, how := range []string{cutBefore, cutAfter, cutBefore, cutAfter} {
+
+		for i, fault := range []string{dropCommit, dropReply, dropCommit, dropReply} {
 			env.SetMarked("player:1", "points", strconv.Itoa(10+i))
 			env.SetMarked("player:2", "points", strconv.Itoa(20+i))
 			env.DeleteMarked("player:3")
 			env.DoMarked("tags:1", "SADD", strconv.Itoa(i))
 			env.DoMarked("events:1", "XADD", "*", "n", strconv.Itoa(i))
-			cut.next(how)
+
+			proxy.injectFault(fault)
 			_, err := s.Pass(t.Context())
-			require.Error(t, err, how)
-			require.NotErrorIs(t, err, sqlfence.ErrFenced, how)
-			require.Equal(t, cut.times(), 1, how)
+			require.Error(t, err, fault)
+			require.NotErrorIs(t, err, sqlfence.ErrFenced, fault)
+			require.Equal(t, proxy.faultCount(), 1, fault)
 			env.AssertDirtyAndParked(5, 0)
-			want := map[string]string{cutBefore: strconv.Itoa(9 + i), cutAfter: strconv.Itoa(10 + i)}[how]
+			want := map[string]string{dropCommit: strconv.Itoa(9 + i), dropReply: strconv.Itoa(10 + i)}[fault]
 			env.WaitForRows("SELECT score FROM player WHERE id = 1", want)
-			env.SetMarked("player:2", "points", strconv.Itoa(30+i)) // the application goes on
+
+			env.SetMarked("player:2", "points", strconv.Itoa(30+i)) // the application keeps writing
 			env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 4 + i, Deletes: 1})
 			env.AssertDirtyAndParked(0, 0)
 			env.AssertRows("SELECT id, score FROM player ORDER BY id", fmt.Sprintf("1 %d;2 %d", 10+i, 30+i))
-			env.AssertTables(map[string]string{"count(*) FROM tag": strconv.Itoa(i + 1), "count(*), sum(n) FROM event": fmt.Sprintf("%d %d", i+1, i*(i+1)/2)})
+			env.AssertRows("SELECT count(*) FROM tag", strconv.Itoa(i+1))
+			env.AssertRows("SELECT count(*), sum(n) FROM event", fmt.Sprint(i+1, i*(i+1)/2))
 		}
 	}, flushtest.AllSources()...)
 }
 
-// TestUnknownCommit is the same for SQLite, which has no network.
-func TestUnknownCommit(t *testing.T) {
+// SQLite has no connection to cut, so a sink simulates the lost reply.
+func TestBatchIsRewrittenAfterAmbiguousCommit(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	e, err := flush.New(env.Conn, &forgetful{Sink: env.Sink}, env.Config)
+	e, err := flush.New(env.Conn, &lostReplySink{Sink: env.Sink}, env.Config)
 	require.NoError(t, err)
 	s := env.Begin(e)
 	env.SetMarked("player:1", "points", "1")
+
 	_, err = s.Pass(t.Context())
-	require.Error(t, err, "no error")
+	require.Error(t, err)
 	env.AssertRows(flushtest.SelectPlayers, "1 - 1")
 	env.AssertDirtyAndParked(1, 0)
+
 	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 1})
 	env.AssertDirtyAndParked(0, 0)
 }
 
-// forgetful is a sink that writes every batch, but returns an error for every other one.
-type forgetful struct {
+// A lostReplySink writes every batch, but returns an error for every other one.
+type lostReplySink struct {
 	flush.Sink
 	writes int
 }
 
-func (f *forgetful) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
+func (f *lostReplySink) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
 	term, err := f.Sink.Claim(ctx, job, h)
-	return forgetfulTerm{term, f}, err
+	return lostReplyTerm{term, f}, err
 }
 
-type forgetfulTerm struct {
+type lostReplyTerm struct {
 	flush.Term
-	sink *forgetful
+	sink *lostReplySink
 }
 
-func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
+func (t lostReplyTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
 	err := t.Term.Write(ctx, number, rows)
 	if t.sink.writes++; t.sink.writes%2 == 1 {
 		return errors.Join(err, errors.New("connection lost"))
@@ -237,37 +244,39 @@ func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row
 	return err
 }
 
-// TestHeldUpInTransaction: a worker is suspended in its transaction. The next worker waits only until
-// the database ends the idle session.
-func TestHeldUpInTransaction(t *testing.T) {
+func TestSuspendedTransactionDelaysTakeoverOnlyUntilIdleTimeout(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a timeout")
 	t.Parallel()
 	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, env *flushtest.Env) {
 		t.Parallel()
 		env.SetMarked("player:1", "points", "1")
 		env.RunPass()
-		cut, through := newCutter(t, env.Database.URL)
+		proxy, proxyURL := newCommitProxy(t, env.Database.URL)
 		direct := env.Sink
-		env.Sink = env.NewSink(storetest.Database{Kind: env.Database.Kind, URL: through}.Open(t)) // with the timeouts of the product
+		proxied := storetest.Database{Kind: env.Database.Kind, URL: proxyURL} // with production timeouts
+		env.Sink = env.NewSink(proxied.Open(t))
 		stale := env.NewSession()
 		env.SetMarked("player:1", "points", "2")
 		env.SetMarked("player:2", "points", "2")
-		cut.next(cutHold)
+
+		proxy.injectFault(blockCommit)
 		passed := make(chan error, 1)
-		ctx, giveUp := context.WithCancel(t.Context())
-		defer giveUp()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
 		go func() {
 			_, err := stale.Pass(ctx)
 			passed <- err
 		}()
-		redistest.WaitFor(t, "it stands before its commit", func() bool { return cut.times() == 1 })
+		redistest.WaitFor(t, "the commit is blocked", func() bool { return proxy.faultCount() == 1 })
+
 		env.SetMarked("player:1", "points", "3")
 		env.Sink = direct
 		next := env.NewSession() // waits for the fence's row
 		env.AssertStats(env.RunPassWith(next), flush.Stats{Keys: 2, Upserts: 2})
 		env.AssertRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
-		giveUp()
-		assert.Error(t, <-passed, "the old worker has written")
+
+		cancel()
+		assert.Error(t, <-passed, "the stale worker's pass must fail")
 		env.SetMarked("player:1", "points", "4")
 		_, err := stale.Pass(t.Context())
 		flushtest.AssertFenced(t, err, "is claimed with fence")
@@ -275,45 +284,49 @@ func TestHeldUpInTransaction(t *testing.T) {
 	})
 }
 
-// TestUnclearRefusal: the database refuses a row with a code that does not blame the row. The row does not hold
-// up others. It is parked after ten attempts, but not while the database refuses every write.
-func TestUnclearRefusal(t *testing.T) {
+// The database rejects a row with a code that doesn't blame the row. The row doesn't block others. It is parked
+// after ten attempts, but not while the database rejects every write.
+func TestAmbiguousRejectionParksRowAfterRetries(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		code, words := "XX000", "not this one"
+		code, message := "XX000", "not this one"
 		switch env.Database.Kind {
 		case sqlfence.Postgres:
-			storetest.Exec(t, env.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS
+			env.Exec(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS
 		$$ BEGIN IF NEW.score = 13 THEN RAISE 'not this one' USING ERRCODE = 'XX000'; END IF; RETURN NEW; END $$`)
-			storetest.Exec(t, env.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE PROCEDURE refuse()")
+			env.Exec("CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE PROCEDURE refuse()")
 		case sqlfence.MariaDB, sqlfence.MySQL:
 			code = "30001"
-			storetest.Exec(t, env.DB, `CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW
+			env.Exec(`CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW
 		IF NEW.score = 13 THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'not this one', MYSQL_ERRNO = 30001; END IF`)
 		case sqlfence.SQLite:
-			code, words = "1", "malformed JSON"
-			storetest.Exec(t, env.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player WHEN NEW.score = 13 BEGIN SELECT json('{'); END")
+			code, message = "1", "malformed JSON"
+			env.Exec("CREATE TRIGGER refuse BEFORE INSERT ON player WHEN NEW.score = 13 BEGIN SELECT json('{'); END")
 		}
+
 		s := env.NewSession()
 		env.SetMarked("player:13", "points", "13")
-		storetest.Exec(t, env.DB, "ALTER TABLE lockkeeper_fence RENAME TO away")
-		for range 12 {
-			if _, err := s.Pass(t.Context()); err == nil || !(strings.Contains(err.Error(), words) || errors.Is(err, sqlfence.ErrNoTable)) {
-				t.Fatalf("a pass without the fence: %v", err)
+		env.Exec("ALTER TABLE lockkeeper_fence RENAME TO away")
+		const maxAttempts = 10
+		for range maxAttempts + 2 {
+			if _, err := s.Pass(t.Context()); !errors.Is(err, sqlfence.ErrNoTable) {
+				require.ErrorContains(t, err, message, "a pass without the fence table")
 			}
 		}
 		env.AssertDirtyAndParked(1, 0)
-		storetest.Exec(t, env.DB, "ALTER TABLE away RENAME TO lockkeeper_fence")
+
+		env.Exec("ALTER TABLE away RENAME TO lockkeeper_fence")
 		for i := range 13 {
 			env.SetMarked(fmt.Sprint("player:", i), "points", fmt.Sprint(i))
 		}
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 14, Upserts: 13, Held: 1})
 		env.AssertDirtyAndParked(1, 0)
+
 		env.PassUntilFlushed(s)
-		p := env.GetParked("player:13")
-		assert.Equal(t, p.Code, code)
-		assert.Contains(t, p.Reason, words)
+		parked := env.GetParked("player:13")
+		assert.Equal(t, parked.Code, code)
+		assert.Contains(t, parked.Reason, message)
 	})
 }
 
@@ -323,8 +336,11 @@ func TestRowThatATriggerRejectsDoesNotBlockTheQueue(t *testing.T) {
 		var rejected []string
 		switch env.Database.Kind {
 		case sqlfence.Postgres:
-			rejected = []string{"P0001", "0A000", "28000", "2F002", "40002", "42501", "42704", "53400", "55000", "55006", "57014"}
-			env.Exec(`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE USING ERRCODE = NEW.line; END $$`,
+			rejected = []string{
+				"P0001", "0A000", "28000", "2F002", "40002", "42501", "42704", "53400", "55000", "55006", "57014",
+			}
+			env.Exec(
+				`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE USING ERRCODE = NEW.line; END $$`,
 				"CREATE TRIGGER reject BEFORE INSERT ON log FOR EACH ROW WHEN (NEW.line <> 'ok') EXECUTE FUNCTION reject()")
 		case sqlfence.MariaDB, sqlfence.MySQL:
 			rejected = []string{"1", "403", "1040", "1142", "1644", "2001", "20001", "50000"}
@@ -332,9 +348,9 @@ func TestRowThatATriggerRejectsDoesNotBlockTheQueue(t *testing.T) {
 				IF NEW.line <> 'ok' THEN SET @n = NEW.line + 0; SIGNAL SQLSTATE '45000' SET MYSQL_ERRNO = @n; END IF`)
 		case sqlfence.SQLite:
 			rejected = []string{"ABORT", "FAIL", "ROLLBACK"}
-			for _, how := range rejected {
+			for _, action := range rejected {
 				env.Exec(fmt.Sprintf("CREATE TRIGGER reject_%s AFTER INSERT ON log WHEN NEW.line = '%[1]s' "+
-					"BEGIN SELECT RAISE(%[1]s, 'no such user'); END", how))
+					"BEGIN SELECT RAISE(%[1]s, 'no such user'); END", action))
 			}
 		}
 		for _, line := range rejected {
@@ -348,19 +364,22 @@ func TestRowThatATriggerRejectsDoesNotBlockTheQueue(t *testing.T) {
 	}, flushtest.LogQueue())
 }
 
-// TestLongRefusal: Redis does not keep a long value that the database repeats in its error.
-func TestLongRefusal(t *testing.T) {
+// Redis does not keep a long value that the database repeats in its error.
+func TestLongDatabaseErrorIsTruncated(t *testing.T) {
 	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t))
-	storetest.Exec(t, env.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION $$no %$$, NEW.name; END'`)
-	storetest.Exec(t, env.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE FUNCTION refuse()")
+	env.Exec(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION $$no %$$, NEW.name; END'`)
+	env.Exec("CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE FUNCTION refuse()")
 	env.SetMarked("player:1", "name", strings.Repeat("é", 10_000))
+
 	env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Parked: 1})
-	if p := env.GetParked("player:1"); !strings.Contains(p.Reason, "no éé") || len(p.Reason) > 600 || !utf8.ValidString(p.Reason) {
-		t.Errorf("%d bytes: %.700q", len(p.Reason), p.Reason)
-	}
+
+	reason := env.GetParked("player:1").Reason
+	require.LessOrEqual(t, len(reason), 600)
+	assert.Contains(t, reason, "no éé")
+	assert.True(t, utf8.ValidString(reason), "truncation must not split a character", reason)
 }
 
-func TestRefusedRows(t *testing.T) {
+func TestRejectedRowsAreParkedUntilFixedOrDropped(t *testing.T) {
 	t.Parallel()
 	codes := map[sqlfence.Dialect]map[string]string{
 		sqlfence.SQLite:   {"player:17": "19", "player:18": "19", "player:99": "19", "player:150": "19"},
@@ -369,7 +388,7 @@ func TestRefusedRows(t *testing.T) {
 		sqlfence.MySQL:    {"player:17": "1048", "player:18": "3819", "player:99": "1406", "player:150": "1264"},
 	}
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		storetest.Exec(t, env.DB, strictTable)
+		env.Exec(strictTable)
 		for i := range 200 {
 			env.SetMarked(fmt.Sprintf("player:%d", i), "name", "n", "points", fmt.Sprint(i))
 		}
@@ -378,36 +397,48 @@ func TestRefusedRows(t *testing.T) {
 		env.SetMarked("player:99", "name", strings.Repeat("x", 11))
 		env.SetMarked("player:150", "level", "40000")
 		env.SetMarked("player:151", "points", "x") // refused before the database sees it
-		s, began := env.NewSession(), time.Now().Truncate(time.Second)
+		s := env.NewSession()
+		began := time.Now().Truncate(time.Second)
+
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 200, Upserts: 195, Parked: 5})
-		env.AssertRows("SELECT count(*), count(DISTINCT id), sum(score) FROM player", fmt.Sprintf("195 195 %d", 200*199/2-17-18-99-150-151))
+		const scoreSum = 200*199/2 - 17 - 18 - 99 - 150 - 151
+		env.AssertRows("SELECT count(*), count(DISTINCT id), sum(score) FROM player", fmt.Sprint("195 195 ", scoreSum))
 		env.AssertDirtyAndParked(0, 5)
 		for key, code := range codes[env.Database.Kind] {
-			p := env.GetParked(key)
-			if p.Key != key || p.Table != "player" || p.Code != code || p.Attempts != 1 || !strings.HasPrefix(p.Reason, "the database refuses it: ") ||
-				p.First != p.Last || p.First.Before(began) {
-				t.Errorf("%+v; want the code %s", p, code)
-			}
+			parked := env.GetParked(key)
+			assert.Equal(t, parked.Key, key)
+			assert.Equal(t, parked.Table, "player", key)
+			assert.Equal(t, parked.Code, code, key)
+			assert.Equal(t, parked.Attempts, 1, key)
+			assert.True(t, strings.HasPrefix(parked.Reason, "the database refuses it: "), "must blame the database", parked)
+			assert.Equal(t, parked.First, parked.Last, key)
+			assert.GreaterOrEqual(t, parked.First.Sub(began), 0, key)
 		}
-		if p := env.GetParked("player:17"); p.Column != "name" || !strings.Contains(p.Reason, "the column is NOT NULL: check the field's name in the mapping; if it is correct, provide a value, or set a default in the mapping") {
-			t.Errorf("%+v", p)
-		}
-		if p := env.GetParked("player:151"); p.Column != "score" || p.Reason != `field "points": "x" is not a 64-bit integer: correct it, or use the type text` || p.Code != "" {
-			t.Errorf("%+v", p)
-		}
+
+		missingName := env.GetParked("player:17")
+		assert.Equal(t, missingName.Column, "name")
+		assert.Contains(t, missingName.Reason, "the column is NOT NULL: check the field's name in the mapping; "+
+			"if it is correct, provide a value, or set a default in the mapping")
+
+		badScore := env.GetParked("player:151")
+		assert.Equal(t, badScore.Column, "score")
+		assert.Equal(t, badScore.Reason, `field "points": "x" is not a 64-bit integer: correct it, or use the type text`)
+		assert.Equal(t, badScore.Code, "")
 
 		// Tried again: all are still bad, except one.
 		before := env.AllParked()
-		storetest.Exec(t, env.DB, "UPDATE player SET score = 0 WHERE id = 18") // no row
-		env.Do("HSET", "player:18", "points", "18")                            // repaired without a mark
+		env.Exec("UPDATE player SET score = 0 WHERE id = 18") // no row
+		env.Do("HSET", "player:18", "points", "18")           // repaired without a mark
 		env.RetryParked(before...)
 		env.AssertDirtyAndParked(5, 5)
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 1, Parked: 4})
 		env.AssertDirtyAndParked(0, 4)
-		p := env.GetParked("player:99")
-		if p.Attempts != 2 || !p.Last.After(p.First) || p.First != before[slices.IndexFunc(before, func(b flush.Parked) bool { return b.Key == p.Key })].First {
-			t.Errorf("after two attempts: %+v", p)
-		}
+		parked := env.GetParked("player:99")
+		original := before[slices.IndexFunc(before, func(b flush.Parked) bool { return b.Key == parked.Key })]
+		assert.Equal(t, parked.Attempts, 2)
+		assert.Greater(t, parked.Last.Sub(parked.First), 0)
+		assert.Equal(t, parked.First, original.First)
+
 		// Changed or deleted: flushed without an operator.
 		env.SetMarked("player:17", "name", "back")
 		env.DeleteMarked("player:99")
@@ -418,18 +449,20 @@ func TestRefusedRows(t *testing.T) {
 		old := env.GetParked("player:150")
 		env.RetryParked(old)
 		env.RunPassWith(s)
-		drop := func(want int, list ...flush.Parked) {
+		assertDrops := func(want int, list ...flush.Parked) {
 			t.Helper()
 			n, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), list...)
 			assert.NoError(t, err)
 			assert.Equal(t, n, want)
 		}
-		drop(0, old)
-		drop(2, env.AllParked()...)
+		assertDrops(0, old)
+		assertDrops(2, env.AllParked()...)
 		env.AssertDirtyAndParked(0, 0)
-		env.AssertRows("SELECT id, name, score FROM player WHERE id IN (17, 18, 99, 150, 151) ORDER BY id", "17 back 17;18 n 18")
-		if n, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), flush.Parked{Key: "player:1"}); err == nil || n != 0 {
-			t.Errorf("dropped a key that EachParked did not return: %d, %v", n, err)
-		}
+		const selectRejected = "SELECT id, name, score FROM player WHERE id IN (17, 18, 99, 150, 151) ORDER BY id"
+		env.AssertRows(selectRejected, "17 back 17;18 n 18")
+
+		dropped, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), flush.Parked{Key: "player:1"})
+		assert.Error(t, err, "only entries that EachParked returned can be dropped")
+		assert.Equal(t, dropped, 0)
 	}, strictPlayers())
 }
