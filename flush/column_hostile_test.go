@@ -23,8 +23,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// A hostile is a line of testdata/hostile.txt.
-type hostile struct {
+// A hostileCase is a line of testdata/hostile.txt.
+type hostileCase struct {
 	line   int
 	kind   string // the type, after "key:" or "member:" if the value is not in a column
 	value  string
@@ -32,12 +32,13 @@ type hostile struct {
 	parked string // a part of the reason, if the key is parked
 }
 
-func readHostile(t *testing.T) []hostile {
+func readHostile(t *testing.T) []hostileCase {
 	t.Helper()
 	f, err := os.Open("testdata/hostile.txt")
 	require.NoError(t, err)
 	defer func() { _ = f.Close() }()
-	var list []hostile
+
+	var cases []hostileCase
 	kind := ""
 	lines := bufio.NewScanner(f)
 	for n := 1; lines.Scan(); n++ {
@@ -48,16 +49,16 @@ func readHostile(t *testing.T) []hostile {
 			kind = strings.Trim(line, "[]")
 		default:
 			h, err := parseHostile(line)
-			require.NoError(t, err, n)
+			require.NoError(t, err, "line", n)
 			h.line, h.kind = n, kind
-			list = append(list, h)
+			cases = append(cases, h)
 		}
 	}
 	require.NoError(t, lines.Err())
-	return list
+	return cases
 }
 
-func parseHostile(line string) (h hostile, err error) {
+func parseHostile(line string) (h hostileCase, err error) {
 	quoted, err := strconv.QuotedPrefix(line)
 	if err != nil {
 		return h, err
@@ -65,6 +66,7 @@ func parseHostile(line string) (h hostile, err error) {
 	if h.value, err = strconv.Unquote(quoted); err != nil {
 		return h, err
 	}
+
 	times, rest, _ := strings.Cut(line[len(quoted):], " ")
 	if digits, repeated := strings.CutPrefix(times, "*"); repeated {
 		n, err := strconv.Atoi(digits)
@@ -73,6 +75,7 @@ func parseHostile(line string) (h hostile, err error) {
 		}
 		h.value = strings.Repeat(h.value, n)
 	}
+
 	rest = strings.TrimSpace(rest)
 	switch {
 	case rest == "=":
@@ -99,8 +102,11 @@ func hostileTable(kind string) string {
 
 // hostileMapping maps values of a kind to a column, a key or elements.
 func hostileMapping(kind string) flush.Mapping {
-	m := flush.Mapping{Keys: kind + "={k*}", Table: hostileTable(kind), Create: true,
-		Key: []flush.Column{{Name: "k", Type: flush.Int64}}, Columns: []flush.Column{{Name: "v", Type: flush.Type(kind)}}}
+	m := flush.Mapping{
+		Keys: kind + "={k*}", Table: hostileTable(kind), Create: true,
+		Key:     []flush.Column{{Name: "k", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "v", Type: flush.Type(kind)}},
+	}
 	if typ, ok := strings.CutPrefix(kind, "key:"); ok {
 		m.Key = []flush.Column{{Name: "v", Field: "k", Type: flush.Type(typ)}}
 		m.Columns = []flush.Column{{Name: "k", Type: flush.Int64}}
@@ -113,35 +119,38 @@ func hostileMapping(kind string) flush.Mapping {
 }
 
 // key returns the Redis key with the value.
-func (h *hostile) key() string {
+func (h *hostileCase) key() string {
 	if strings.HasPrefix(h.kind, "key:") {
 		return h.kind + "=" + h.value
 	}
 	return fmt.Sprint(h.kind, "=", h.line)
 }
 
-// TestHostileValues: all databases store the same for any value on Redis, and a parked key does not hold
-// up the others.
-func TestHostileValues(t *testing.T) {
+// All databases store the same value for any input, and a parked key doesn't block the others.
+func TestHostileValuesAreStoredIdenticallyOrParked(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	list := slices.DeleteFunc(readHostile(t), func(h hostile) bool { return testing.Short() && len(h.value) > 1<<20 })
+	cases := slices.DeleteFunc(readHostile(t), func(h hostileCase) bool {
+		return testing.Short() && len(h.value) > 1<<20
+	})
 	var mappings []flush.Mapping
 	good := 0
-	for i := range list {
-		if i == 0 || list[i-1].kind != list[i].kind {
-			mappings = append(mappings, hostileMapping(list[i].kind))
+	for i := range cases {
+		if i == 0 || cases[i-1].kind != cases[i].kind {
+			mappings = append(mappings, hostileMapping(cases[i].kind))
 		}
-		if list[i].parked == "" {
+		if cases[i].parked == "" {
 			good++
 		}
 	}
-	storetest.ForDatabases(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, database storetest.Database) {
+
+	databases := append(slices.Clone(storetest.Kinds), storetest.Variants[0])
+	storetest.ForDatabases(t, databases, func(t *testing.T, database storetest.Database) {
 		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), mappings...)
 		env.Config.MaxParked = 1
 		env.DoInTransaction(func(p redis.Pipeliner) {
-			for i := range list {
-				h := &list[i]
+			for i := range cases {
+				h := &cases[i]
 				key := h.key()
 				switch {
 				case strings.HasPrefix(h.kind, "key:"):
@@ -154,10 +163,11 @@ func TestHostileValues(t *testing.T) {
 				p.SAdd(t.Context(), env.Keys().Changed, key)
 			}
 		})
+
 		s := env.NewSession()
-		env.AssertStats(passUntilFree(env, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
-		env.AssertDirtyAndParked(0, len(list)-good)
-		compareHostile(env, list)
+		env.AssertStats(passUntilUnlocked(env, s), flush.Stats{Keys: len(cases), Upserts: good, Parked: len(cases) - good})
+		env.AssertDirtyAndParked(0, len(cases)-good)
+		assertHostileCases(env, cases)
 
 		// Verify reads back the values that were written.
 		found, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
@@ -165,46 +175,52 @@ func TestHostileValues(t *testing.T) {
 		same := 0
 		for _, v := range found {
 			same += v.Same
-			assert.LessOrEqual(t, v.Differ+v.Orphans+v.Pending+v.Unreadable, 0, v)
+			assert.Equal(t, v.Differ+v.Orphans+v.Pending+v.Unreadable, 0, v)
 		}
-		assert.Equal(t, same, good)
+		assert.Equal(t, same, good, "keys that Verify finds identical")
 
-		// Some values are written in the same way as others. Each key of such a pair is deleted alone.
+		// Some primary keys look alike. Deleting one must not delete the other.
 		deleted := make(map[int]bool)
-		for i := 0; i < len(list); i += 2 {
-			if strings.HasPrefix(list[i].kind, "key:") && list[i].parked == "" {
-				deleted[list[i].line] = true
-				env.DeleteMarked(list[i].key())
+		for i := 0; i < len(cases); i += 2 {
+			if strings.HasPrefix(cases[i].kind, "key:") && cases[i].parked == "" {
+				deleted[cases[i].line] = true
+				env.DeleteMarked(cases[i].key())
 			}
 		}
 		env.RunPassWith(s)
-		left := slices.DeleteFunc(slices.Clone(list), func(h hostile) bool { return !strings.HasPrefix(h.kind, "key:") || deleted[h.line] })
-		compareHostile(env, left)
+		left := slices.DeleteFunc(slices.Clone(cases), func(h hostileCase) bool {
+			return !strings.HasPrefix(h.kind, "key:") || deleted[h.line]
+		})
+		assertHostileCases(env, left)
 	})
 }
 
-// compareHostile compares all tables with all lines.
-func compareHostile(env *flushtest.Env, list []hostile) {
+// assertHostileCases checks that each case is stored or parked as expected, and that there are no other rows.
+func assertHostileCases(env *flushtest.Env, cases []hostileCase) {
 	env.T.Helper()
 	have := make(map[string]map[int64]string)
-	for i := range list {
-		h := &list[i]
+	for i := range cases {
+		h := &cases[i]
 		if have[h.kind] == nil {
 			have[h.kind] = hostileRows(env, h.kind)
 		}
 		rows := have[h.kind]
-		got, there := rows[int64(h.line)]
+		got, hasRow := rows[int64(h.line)]
 		delete(rows, int64(h.line))
-		switch {
-		case h.parked != "":
-			p := env.GetParked(h.key())
-			if there || !strings.Contains(p.Reason, h.parked) || p.Column != "v" || p.Table != hostileTable(h.kind) || p.Attempts != 1 {
-				env.T.Errorf("line %d: %.100q: is in the database: %v; parked as %+v; want %q", h.line, h.value, there, p, h.parked)
-			}
-		case !there || got != h.want:
-			env.T.Errorf("line %d: %.100q: is in the database: %v, as %.100q; want %.100q", h.line, h.value, there, got, h.want)
+
+		note := fmt.Sprintf("line %d: %.100q", h.line, h.value)
+		assert.Equal(env.T, hasRow, h.parked == "", "whether the row exists", note)
+		if h.parked != "" {
+			parked := env.GetParked(h.key())
+			assert.Contains(env.T, parked.Reason, h.parked, note)
+			assert.Equal(env.T, parked.Column, "v", note)
+			assert.Equal(env.T, parked.Table, hostileTable(h.kind), note)
+			assert.Equal(env.T, parked.Attempts, 1, note)
+		} else if got != h.want { // the values can be too long to print
+			env.T.Errorf("%s: got %.100q, want %.100q", note, got, h.want)
 		}
 	}
+
 	for kind, rows := range have {
 		for line := range rows {
 			env.T.Errorf("%s: line %d has a row, and should have none", kind, line)
@@ -212,30 +228,29 @@ func compareHostile(env *flushtest.Env, list []hostile) {
 	}
 }
 
-// hostileRows reads a table, by line.
+// hostileRows returns a table's values by line number.
 func hostileRows(env *flushtest.Env, kind string) map[int64]string {
 	env.T.Helper()
 	rows, err := env.DB.QueryContext(env.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
 	require.NoError(env.T, err)
 	defer func() { _ = rows.Close() }()
-	_, typ, _ := strings.Cut(":"+strings.TrimPrefix(strings.TrimPrefix(kind, "key:"), "member:"), ":")
+
+	typ := strings.TrimPrefix(strings.TrimPrefix(kind, "key:"), "member:")
 	found := make(map[int64]string)
 	for rows.Next() {
 		var k int64
 		var v any
 		require.NoError(env.T, rows.Scan(&k, &v))
-		if _, twice := found[k]; twice {
-			env.T.Errorf("%s: line %d is there twice", kind, k)
-		}
-		found[k] = plain(env.T, typ, v)
+		_, isDuplicate := found[k]
+		assert.False(env.T, isDuplicate, "a line must have only one row", kind, k)
+		found[k] = formatSQLValue(env.T, typ, v)
 	}
 	require.NoError(env.T, rows.Err())
 	return found
 }
 
-// plain writes a value of a database as testdata/hostile.txt does. It does not use the product's code
-// for reading.
-func plain(t *testing.T, typ string, v any) string {
+// formatSQLValue formats a SQL value as testdata/hostile.txt does, independently of the code under test.
+func formatSQLValue(t *testing.T, typ string, v any) string {
 	t.Helper()
 	if b, ok := v.([]byte); ok {
 		v = string(b)
@@ -253,6 +268,7 @@ func plain(t *testing.T, typ string, v any) string {
 			}
 		}
 	}
+
 	switch v := v.(type) {
 	case float64:
 		return strconv.FormatFloat(v, 'g', -1, 64)
@@ -267,14 +283,14 @@ func plain(t *testing.T, typ string, v any) string {
 	return fmt.Sprint(v)
 }
 
-// passUntilFree is PassOf for large values. On a busy machine, MySQL can take so long to lock their rows that the
-// flush takes the rows for busy, and leaves them to a later pass.
-func passUntilFree(env *flushtest.Env, s *flush.Session) (total flush.Stats) {
+// passUntilUnlocked is RunPassWith for large values. On a loaded host, MySQL can take so long to lock their rows
+// that the worker assumes contention, and defers them to a later pass.
+func passUntilUnlocked(env *flushtest.Env, s *flush.Session) (total flush.Stats) {
 	env.T.Helper()
 	redistest.WaitFor(env.T, "no row is busy", func() bool {
 		stats, err := s.Pass(env.T.Context())
-		if err != nil && !errors.Is(err, dialect.ErrBusy) {
-			env.T.Fatal(err)
+		if !errors.Is(err, dialect.ErrBusy) {
+			require.NoError(env.T, err)
 		}
 		total.Add(stats)
 		return err == nil
@@ -282,19 +298,21 @@ func passUntilFree(env *flushtest.Env, s *flush.Session) (total flush.Stats) {
 	return total
 }
 
-// TestTooLarge: a value that is larger than a packet of the server parks only its own key.
-func TestTooLarge(t *testing.T) {
+func TestValueLargerThanPacketParksOnlyItsKey(t *testing.T) {
 	testcost.Bulk(t)
 	testcost.Long(t, "the tests with many megabytes")
 	t.Parallel()
-	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, testOversizedValue, hostileMapping("bytes"))
 }
 
-func tooLarge(t *testing.T, env *flushtest.Env) {
+func testOversizedValue(t *testing.T, env *flushtest.Env) {
+	const maxAllowedPacket = 16 << 20
 	env.SetMarked("bytes=0", "v", "x")
-	env.SetMarked("bytes=2", "v", strings.Repeat("x", 17<<20))
+	env.SetMarked("bytes=2", "v", strings.Repeat("x", maxAllowedPacket+1<<20))
 	s := env.NewSession()
+
 	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+
 	env.AssertRows("SELECT k FROM v_bytes ORDER BY k", "0")
 	p := env.GetParked("bytes=2")
 	assert.Contains(t, p.Reason, "max_allowed_packet")

@@ -10,15 +10,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestPauseByHand: an operator pauses a mapping, and then the job.
-func TestPauseByHand(t *testing.T) {
+func TestManualPauseDefersChangesUntilResume(t *testing.T) {
 	t.Parallel()
+	const wholeJob = ""
+	queues := flushtest.AllSources()[6]
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
-		e, s := env.NewEngine(env.Conn, nil), env.NewSession()
+		e := env.NewEngine(env.Conn, nil)
+		s := env.NewSession()
 		pause := func(table string) {
 			t.Helper()
 			require.NoError(t, e.Pause(t.Context(), flush.Pause{Table: table, Reason: "a test", By: "me"}))
 		}
+
 		began := time.Now().Truncate(time.Second)
 		pause("player")
 		env.SetMarked("player:1", "name", "Ann")
@@ -29,44 +32,52 @@ func TestPauseByHand(t *testing.T) {
 		env.AssertRows(flushtest.SelectPlayers, "")
 		env.AssertDirtyAndParked(1, 0)
 		env.AssertStats(env.RunPassWith(s), flush.Stats{})
+
 		st, err := e.Status(t.Context())
-		if err != nil || len(st.Pauses) != 1 || st.Pauses[0].Auto || st.Pauses[0].Reason != "a test" || st.Pauses[0].By != "me" || st.Pauses[0].Since.Before(began) {
-			t.Errorf("%+v, %v", st.Pauses, err)
-		}
+		require.NoError(t, err)
+		require.Len(t, st.Pauses, 1)
+		assert.False(t, st.Pauses[0].Auto, "the pause is manual")
+		assert.Equal(t, st.Pauses[0].Reason, "a test")
+		assert.Equal(t, st.Pauses[0].By, "me")
+		assert.GreaterOrEqual(t, st.Pauses[0].Since.Sub(began), 0)
+
 		env.SetMarked("player:2", "name", "Bob") // a change during the pause
 		env.RunPassWith(s)
 		env.SetMarked("player:2", "name", "Bea")
 		env.DeleteMarked("player:3")
 		env.RunPassWith(s)
 		env.AssertDirtyAndParked(3, 0)
-		if now := env.Do("ZSCORE", env.Keys().Held("player"), "player:1"); now != marked {
-			t.Errorf("put aside with the time %v, but marked at %v", now, marked)
-		}
+		assert.Equal(t, env.Do("ZSCORE", env.Keys().Held("player"), "player:1"), marked, "the mark keeps its time")
 		assert.Equal(t, env.Do("HGET", env.Keys().Versions, "player:1"), version)
+
 		env.Resume("player")
 		env.PassUntilFlushed(s)
 		env.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bea -")
 
-		pause("")
+		pause(wholeJob)
 		env.SetMarked("player:1", "name", "Amy")
 		_, err = s.Pass(t.Context())
 		assert.Equal(t, err, flush.ErrPaused, "a pass of a paused job")
 		env.AssertDirtyAndParked(1, 0)
-		env.Resume("")
+
+		env.Resume(wholeJob)
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 1})
+
 		err = e.Pause(t.Context(), flush.Pause{Table: "nothing"})
-		assert.Error(t, err, "paused a table without a mapping")
-	}, flushtest.Players(), flushtest.AllSources()[6])
+		assert.Error(t, err, "the table has no mapping")
+	}, flushtest.Players(), queues)
 }
 
-// TestStepDownEndsATerm: StepDown also works for callers with their own loop.
+// StepDown also works for callers with their own loop.
 func TestStepDownEndsATerm(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	s := env.NewSession()
+
 	require.NoError(t, env.NewEngine(env.Conn, nil).StepDown(t.Context(), s.Epoch()))
 	env.SetMarked("player:1", "name", "Ann")
 	_, err := s.Pass(t.Context())
+
 	assert.ErrorIs(t, err, flush.ErrSteppedDown)
 	env.AssertDirtyAndParked(1, 0)
 	env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1})

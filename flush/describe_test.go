@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestDescribeAllocatesLinearly(t *testing.T) {
@@ -21,21 +22,27 @@ func TestDescribeAllocatesLinearly(t *testing.T) {
 			m.Key = append(m.Key, flush.Column{Name: "tenant", Type: flush.Int64, Constant: &id})
 		},
 	} {
-		allocations := func(n int) float64 {
-			mappings := make([]flush.Mapping, n)
-			for i := range mappings {
-				id := strconv.Itoa(i)
-				mappings[i] = flush.Mapping{Keys: id + ":{id}", Table: "t" + id, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64")}
-				adjust(&mappings[i], id)
-			}
-			return testing.AllocsPerRun(1, func() {
-				if _, err := flush.Describe(mappings); err != nil {
-					t.Fatalf("%s: %v", name, err)
+		t.Run(name, func(t *testing.T) {
+			allocations := func(n int) float64 {
+				mappings := make([]flush.Mapping, n)
+				for i := range mappings {
+					id := strconv.Itoa(i)
+					mappings[i] = flush.Mapping{
+						Keys: id + ":{id}", Table: "t" + id,
+						Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64"),
+					}
+					adjust(&mappings[i], id)
 				}
-			})
-		}
-		if ratio := allocations(200) / allocations(50); ratio > 6 {
-			t.Errorf("%s: got %.1f times the allocations for 4 times the mappings, want about 4", name, ratio)
-		}
+				return testing.AllocsPerRun(1, func() {
+					if _, err := flush.Describe(mappings); err != nil {
+						t.Fatal(err)
+					}
+				})
+			}
+
+			ratio := allocations(200) / allocations(50)
+
+			assert.LessOrEqual(t, ratio, 6, "4 times the mappings should need about 4 times the allocations")
+		})
 	}
 }

@@ -21,23 +21,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// beginDrain begins a drain, and returns a function that compares how many keys it waits for.
-func beginDrain(env *flushtest.Env) (wantRemaining func(keys int)) {
+// beginDrain starts a drain, and returns a function that checks how many keys it still waits for.
+func beginDrain(env *flushtest.Env) (requireRemaining func(keys int)) {
 	env.T.Helper()
-	d, err := env.NewEngine(env.Conn, nil).BeginDrain(env.T.Context())
+	drain, err := env.NewEngine(env.Conn, nil).BeginDrain(env.T.Context())
 	require.NoError(env.T, err)
 	return func(keys int) {
 		env.T.Helper()
-		if left, err := d.Remaining(env.T.Context()); err != nil || left.Keys != keys {
-			env.T.Fatalf("the drain waits for %+v (%v), want %d keys", left, err, keys)
-		}
+		left, err := drain.Remaining(env.T.Context())
+		require.NoError(env.T, err)
+		require.Equal(env.T, left.Keys, keys, left)
 	}
 }
 
-// passWhile makes a pass, and calls change after each batch is read, until that returns false. The pass then gets an error.
+// passWhile runs a pass, and calls change after each batch is read. It aborts the pass once change returns false.
 func passWhile(env *flushtest.Env, change func(batches int) bool) {
 	env.T.Helper()
-	batches, conn := 0, flushtest.NewHookConn(env)
+	conn := flushtest.NewHookConn(env)
 	var isOver atomic.Bool // the worker reads ahead in another goroutine
 	conn.Before = func(s flushtest.Step, _ []string) error {
 		if s == flushtest.StepPage && isOver.Load() {
@@ -45,6 +45,8 @@ func passWhile(env *flushtest.Env, change func(batches int) bool) {
 		}
 		return nil
 	}
+
+	batches := 0
 	session := env.Begin(env.NewEngine(conn, func(c *flush.Config) {
 		c.Trace.Read = func(int) {
 			batches++
@@ -53,7 +55,7 @@ func passWhile(env *flushtest.Env, change func(batches int) bool) {
 			}
 		}
 	}))
-	_, _ = session.Pass(env.T.Context()) // the caller looks at what is left
+	_, _ = session.Pass(env.T.Context()) // the caller checks what is left
 }
 
 func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
@@ -62,18 +64,18 @@ func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
 	env.SetMarked("player:1", "points", "1")
 	env.Do("HSET", "player:2", "points", "1")
 	env.Do("SADD", env.Keys().Changed, "player:2")
-	wantRemaining := beginDrain(env)
-	wantRemaining(2)
+	requireRemaining := beginDrain(env)
+	requireRemaining(2)
+
 	passWhile(env, func(batches int) bool {
 		env.SetMarked("player:1", "points", "2")
 		env.SetMarked(fmt.Sprint("player:", 10+batches), "points", "2")
 		return false
 	})
 	env.Do("SADD", env.Keys().Changed, "player:2")
-	if s := env.ReadStatus(); s.Dirty < 3 {
-		t.Fatalf("only %d later changes wait", s.Dirty)
-	}
-	wantRemaining(0)
+
+	require.GreaterOrEqual(t, env.ReadStatus().Dirty, 3, "the later changes must still be pending")
+	requireRemaining(0)
 	env.AssertRows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
 }
 
@@ -96,19 +98,21 @@ func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 		env.SetMarked("scores:1", "0", fmt.Sprint(value))
 	}
 	setAll(1)
-	var wantRemaining func(int)
+
+	var requireRemaining func(int)
 	passWhile(env, func(batches int) bool {
 		if batches == 1 {
 			setAll(2)
-			wantRemaining = beginDrain(env)
-			wantRemaining(1)
+			requireRemaining = beginDrain(env)
+			requireRemaining(1)
 		}
 		return flushtest.QueryText(t, env.DB, "SELECT count(*) FROM score") != fmt.Sprint(fields)
 	})
 	env.AssertRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
-	wantRemaining(1)
+	requireRemaining(1)
+
 	env.PassUntilIdle(env.NewSession())
-	wantRemaining(0)
+	requireRemaining(0)
 	env.AssertRows("SELECT min(value) FROM score", "2")
 }
 
@@ -116,7 +120,8 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true,
-		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "n", Type: flush.Int64}},
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "n", Type: flush.Int64}},
 	})
 	add := func(entries int) {
 		env.DoInTransaction(func(p redis.Pipeliner) {
@@ -127,32 +132,36 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 		_, err := env.Producer.Do(t.Context(), "log:1", "XADD", "*", "n", "1")
 		require.NoError(t, err)
 	}
+
 	add(10)
-	wantRemaining := beginDrain(env)
-	wantRemaining(1)
+	requireRemaining := beginDrain(env)
+	requireRemaining(1)
+
 	add(5000)
 	passWhile(env, func(int) bool { return false })
 	env.AssertDirtyAndParked(1, 0)
-	wantRemaining(0)
+	requireRemaining(0)
 
 	env.PassUntilIdle(env.NewSession())
 	_, err := env.Producer.Do(t.Context(), "log:1", "XDEL", "0-1")
 	require.NoError(t, err)
-	beginDrain(env)(1) // without later entries, a drain leaves no mark
+	requireRemaining = beginDrain(env)
+	requireRemaining(1) // without later entries, the drain waits until the key is clean
 }
 
 // The application pushes three entries for each one that the worker writes.
 func TestDrainEndsUnderOverload(t *testing.T) {
 	t.Parallel()
 	const earlier = 1000
-	rdb, goOn := flushtest.StartRedis(t), make(chan struct{})
+	rdb := flushtest.StartRedis(t)
+	resume := make(chan struct{})
 	var written atomic.Int64
 	env := flushtest.NewEnv(t, rdb, flush.Mapping{
 		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: flushtest.Columns("line text"),
 		Func: func(ctx context.Context, _ *sql.Tx, entries []flush.Entry) error {
 			written.Add(int64(len(entries)))
 			select {
-			case <-goOn:
+			case <-resume:
 			case <-ctx.Done():
 			}
 			return rdb.RPush(ctx, "log", slices.Repeat([]string{"later"}, 3*len(entries))).Err()
@@ -161,51 +170,70 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 	env.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
 	worker := env.StartWorker("a", env.Sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
 	env.WaitFor("the worker writes", func() bool { return written.Load() > 0 })
+
 	drained := make(chan error, 1)
 	go func() { drained <- env.NewEngine(env.Conn, nil).AwaitScans(t.Context()) }()
 	env.WaitFor("the worker has seen the request", func() bool { return worker.Log.Contains("restarting the scan") })
-	close(goOn)
+	close(resume)
 	env.RequireNoError(<-drained)
-	if n := written.Load(); n < earlier || n > 2*earlier {
-		t.Errorf("the drain has waited for %d entries, of which %d came before it", n, earlier)
-	}
+
+	awaited := written.Load()
+	assert.GreaterOrEqual(t, awaited, earlier, "the drain must wait for all earlier entries")
+	assert.LessOrEqual(t, awaited, 2*earlier, "the drain must not keep waiting for later entries")
 }
 
 // At any time some entry of the key waits for its parent, but none for long.
 func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 	t.Parallel()
-	for name, kind := range map[string]struct {
+	for name, tt := range map[string]struct {
 		mapping flush.Mapping
 		command func(post string) []string
 	}{
-		"hash": {flush.Mapping{Each: &flush.Each{Name: "{entry}"}, Key: flushtest.Columns("id int64", "entry text"), Columns: flushtest.Columns("post int64")},
-			func(post string) []string { return []string{"HSET", post, post} }},
-		"stream": {flush.Mapping{Source: flush.Streams, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("entry text id", "post int64")},
-			func(post string) []string { return []string{"XADD", "*", "post", post} }},
+		"hash": {
+			mapping: flush.Mapping{
+				Each: &flush.Each{Name: "{entry}"},
+				Key:  flushtest.Columns("id int64", "entry text"), Columns: flushtest.Columns("post int64"),
+			},
+			command: func(post string) []string { return []string{"HSET", post, post} },
+		},
+		"stream": {
+			mapping: flush.Mapping{
+				Source: flush.Streams,
+				Key:    flushtest.Columns("id int64"), Columns: flushtest.Columns("entry text id", "post int64"),
+			},
+			command: func(post string) []string { return []string{"XADD", "*", "post", post} },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := kind.mapping
+			m := tt.mapping
 			m.Keys, m.Table = "log:{id}", "log"
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 			env.CreateChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
 			s := env.NewSession()
 			addOrphan := func(post int) {
-				command := kind.command(fmt.Sprint(post))
+				command := tt.command(fmt.Sprint(post))
 				env.DoMarked("log:1", command[0], command[1:]...)
 				env.RunPassWith(s)
 			}
-			addOrphan(10)
-			addOrphan(11)
-			addOrphan(12)
-			d, err := env.NewEngine(env.Conn, nil).BeginDrain(t.Context())
+			const firstPost, lastPost = 10, 19
+			const lag = 3 // each post is inserted this many entries late
+			for i := range lag {
+				addOrphan(firstPost + i)
+			}
+
+			drain, err := env.NewEngine(env.Conn, nil).BeginDrain(t.Context())
 			env.RequireNoError(err)
-			for post := 13; post < 23; post++ {
-				env.Exec(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
-				addOrphan(post)
-				left, err := d.Remaining(t.Context())
-				if err != nil || (post < 15 && left.Keys == 0) || (post == 22 && left.Keys > 0) {
-					t.Errorf("with the parents up to %d, the drain waits for %+v (%v)", post-3, left, err)
+			for post := firstPost; post <= lastPost; post++ {
+				env.Exec(fmt.Sprintf("INSERT INTO post VALUES (%d)", post))
+				addOrphan(post + lag)
+
+				left, err := drain.Remaining(t.Context())
+				assert.NoError(t, err, post)
+				if post < firstPost+lag-1 {
+					assert.NotEqual(t, left.Keys, 0, "an earlier entry still lacks its parent", post)
+				} else if post == lastPost {
+					assert.Equal(t, left.Keys, 0, "only later entries lack their parents")
 				}
 			}
 			env.AssertRows("SELECT count(*) FROM log", "10")
@@ -220,7 +248,9 @@ func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{By: "test"}))
 	env.StartWorker("a", env.Sink, nil)
-	env.WaitForStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	env.WaitForStatus("the worker is active", func(s flush.Status) bool {
+		return len(s.Members) == 1 && s.Members[0].Epoch > 0
+	})
 	env.SetMarked("player:1", "points", "1")
 	env.Do("EVAL", "for i = 0, 100000 do redis.call('SADD', KEYS[1], i) end return 1", "1", env.Keys().Changed)
 	conn := flushtest.NewHookConn(env)
@@ -235,9 +265,9 @@ func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := drain.Remaining(t.Context()); err == nil {
-		t.Fatal("the request for the cutoff did not fail")
-	}
+	_, err = drain.Remaining(t.Context())
+	require.Error(t, err, "the request for the cutoff must fail")
+
 	conn.Before = nil
 	left, err := drain.Remaining(t.Context())
 	require.NoError(t, err)

@@ -2,7 +2,6 @@ package flush_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -41,9 +40,8 @@ func events() flush.Mapping {
 	}
 }
 
-// The sink and the engine get the same mappings in another order. Each row is written to, compared with
-// and looked for in the table of its own mapping.
-func TestMappingsInAnotherOrder(t *testing.T) {
+// Writes, Verify and Plan must all use the table of each row's own mapping.
+func TestSinkAndEngineMayOrderMappingsDifferently(t *testing.T) {
 	t.Parallel()
 	rdb := flushtest.StartRedis(t)
 	env := flushtest.NewEnv(t, rdb, titles(), jokes(), teamMembers(), events())
@@ -52,70 +50,79 @@ func TestMappingsInAnotherOrder(t *testing.T) {
 		slices.Reverse(cfg.Mappings)
 	})
 	ctx := t.Context()
-	for _, c := range [][]any{
-		{"SET", "title:1", "a title"}, {"SET", "joke:1", "a joke"}, {"SADD", "team:1", "ada"}, {"XADD", "events:1", "1-1", "text", "an event"},
-		{"SADD", env.Keys().Changed, "title:1", "joke:1", "team:1", "events:1"},
-	} {
-		require.NoError(t, rdb.Do(ctx, c...).Err())
-	}
+	env.Do("SET", "title:1", "a title")
+	env.Do("SET", "joke:1", "a joke")
+	env.Do("SADD", "team:1", "ada")
+	env.Do("XADD", "events:1", "1-1", "text", "an event")
+	env.Do("SADD", env.Keys().Changed, "title:1", "joke:1", "team:1", "events:1")
+
 	env.RunPassWith(env.Begin(e))
-	for table, want := range map[string]string{"title": "a title", "joke": "a joke", "event": "an event"} {
-		var text string
-		err := env.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text)
-		assert.NoError(t, err, table)
-		assert.Equal(t, text, want, table)
-	}
-	// its row is then an orphan
-	require.NoError(t, rdb.Del(ctx, "joke:1").Err())
+	env.AssertRows("SELECT text FROM title", "a title")
+	env.AssertRows("SELECT text FROM joke", "a joke")
+	env.AssertRows("SELECT text FROM event", "an event")
+
+	env.Do("DEL", "joke:1") // makes its row an orphan
 	all, err := e.Verify(ctx, env.Sink, flush.VerifyOptions{})
 	require.NoError(t, err)
-	for _, v := range all {
-		orphans := 0
-		if v.Table == "joke" {
-			orphans = 1
-		}
-		assert.Equal(t, v.Differ, 0)
-		assert.Equal(t, v.Orphans, orphans)
+	wantOrphans := map[string]int{"joke": 1}
+	for _, result := range all {
+		assert.Equal(t, result.Differ, 0, result.Table)
+		assert.Equal(t, result.Orphans, wantOrphans[result.Table], result.Table)
 	}
+
 	plan, err := e.Plan(ctx, env.Sink, flush.PlanOptions{})
 	require.NoError(t, err)
 	for _, table := range plan.Tables {
-		if !strings.Contains(table.SQL, `"`+table.Table+`"`) {
-			t.Errorf("the plan of table %s has the SQL %q", table.Table, table.SQL)
-		}
+		assert.Contains(t, table.SQL, `"`+table.Table+`"`)
 	}
 }
 
 // A wrappedSink embeds a *SQL, as in a program that wants to see the writes.
 type wrappedSink struct{ *flush.SQL }
 
-func TestMappingsThatDoNotMatch(t *testing.T) {
+func TestNewRejectsMappingsThatDifferFromSink(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), titles(), teamMembers())
-	wide := titles()
-	wide.Columns = append(slices.Clone(wide.Columns), flush.Column{Name: "again", Field: "value", Type: "text"})
-	keyed := titles()
-	keyed.Key = []flush.Column{{Name: "id", Type: flush.Text}}
-	other := titles()
-	other.Columns = []flush.Column{{Name: "text", Field: "value", Type: "bytes"}}
-	for name, c := range map[string]struct {
+	extraColumn := titles()
+	extraColumn.Columns = append(extraColumn.Columns, flush.Column{Name: "again", Field: "value", Type: "text"})
+	textKey := titles()
+	textKey.Key = []flush.Column{{Name: "id", Type: flush.Text}}
+	bytesColumn := titles()
+	bytesColumn.Columns = []flush.Column{{Name: "text", Field: "value", Type: "bytes"}}
+
+	for name, tt := range map[string]struct {
 		mappings []flush.Mapping
-		want     string // of the error; "" for none
+		wantErr  string
 	}{
-		"one of them":        {[]flush.Mapping{teamMembers()}, ""},
-		"another key":        {[]flush.Mapping{keyed}, `the column "id" is text in the key in Config.Mappings, and int64 in the key in what NewSQL was given`},
-		"another table":      {[]flush.Mapping{titles(), jokes()}, `mapping of "joke:{id}": NewSQL was given no mapping into the table joke`},
-		"one column more":    {[]flush.Mapping{wide}, `table title: the column "again" is text in Config.Mappings, and NewSQL was given none`},
-		"a column's type":    {[]flush.Mapping{other}, `the column "text" is bytes in Config.Mappings, and text in what NewSQL was given`},
-		"the other mappings": {[]flush.Mapping{events()}, "no mapping into the table event"},
+		"subset": {mappings: []flush.Mapping{teamMembers()}},
+		"different key type": {
+			mappings: []flush.Mapping{textKey},
+			wantErr:  `the column "id" is text in the key in Config.Mappings, and int64 in the key in what NewSQL was given`,
+		},
+		"extra table": {
+			mappings: []flush.Mapping{titles(), jokes()},
+			wantErr:  `mapping of "joke:{id}": NewSQL was given no mapping into the table joke`,
+		},
+		"extra column": {
+			mappings: []flush.Mapping{extraColumn},
+			wantErr:  `table title: the column "again" is text in Config.Mappings, and NewSQL was given none`,
+		},
+		"different column type": {
+			mappings: []flush.Mapping{bytesColumn},
+			wantErr:  `the column "text" is bytes in Config.Mappings, and text in what NewSQL was given`,
+		},
+		"no common table": {mappings: []flush.Mapping{events()}, wantErr: "no mapping into the table event"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := env.Config
-			cfg.Mappings = c.mappings
-			for _, sink := range []flush.Sink{env.Sink, wrappedSink{env.Sink}} {
+			cfg.Mappings = tt.mappings
+			for kind, sink := range map[string]flush.Sink{"plain sink": env.Sink, "wrapped sink": wrappedSink{env.Sink}} {
 				_, err := flush.New(env.Conn, sink, cfg)
-				if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-					t.Errorf("New with a %T: %v; want an error with %q", sink, err, c.want)
+
+				if tt.wantErr == "" {
+					assert.NoError(t, err, kind)
+				} else {
+					assert.ErrorContains(t, err, tt.wantErr, kind)
 				}
 			}
 		})

@@ -10,17 +10,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestNoPrefix(t *testing.T) {
+func TestProducerAndEngineHonorNoPrefix(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
-	p, err := flush.NewProducer(env.Conn, lockkeeper.NoPrefix, flushtest.JobName)
+	producer, err := flush.NewProducer(env.Conn, lockkeeper.NoPrefix, flushtest.JobName)
 	require.NoError(t, err)
-	require.NoError(t, p.Set(t.Context(), "player:1", "name", "Ann"))
+
+	require.NoError(t, producer.Set(t.Context(), "player:1", "name", "Ann"))
 	for _, key := range env.Do("KEYS", "*").([]any) {
 		if key != "player:1" && !strings.HasPrefix(key.(string), "flush:{players}:") {
-			t.Errorf("the producer made the key %q", key)
+			t.Errorf("got the Redis key %q, want the prefix flush:{players}:", key)
 		}
 	}
+
 	e := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Prefix = lockkeeper.NoPrefix })
 	env.AssertStats(env.RunPassWith(env.Begin(e)), flush.Stats{Keys: 1, Upserts: 1})
 }

@@ -16,5 +16,7 @@ func TestMain(m *testing.M) {
 }
 
 func printStatus(s flush.Status) []string {
-	return monitor.StateLines(monitor.NewFlush(monitor.FlushFile("sim.yaml", time.Second), "sim", s, lockkeeper.State{Held: true}, time.Now()).States)
+	file := monitor.FlushFile("sim.yaml", time.Second)
+	job := monitor.NewFlush(file, "sim", s, lockkeeper.State{Held: true}, time.Now())
+	return monitor.StateLines(job.States)
 }

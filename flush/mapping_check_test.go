@@ -1,7 +1,6 @@
 package flush_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -10,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestKeyTypes(t *testing.T) {
+func TestCheckRejectsUnsuitableKeyTypes(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []flush.Type{flush.Float64, flush.Bool, flush.JSON} {
 		m := flush.Mapping{
@@ -22,45 +21,59 @@ func TestKeyTypes(t *testing.T) {
 	}
 }
 
-func TestReservedNames(t *testing.T) {
+func TestCheckRejectsReservedNames(t *testing.T) {
 	t.Parallel()
 	for name, m := range map[string]flush.Mapping{
 		"table":  {Keys: "f:{f}", Table: "Lockkeeper_Fence"},
 		"sqlite": {Keys: "f:{f}", Table: "sqlite_x"},
 		"column": {Keys: "f:{f}", Table: "f", Columns: []flush.Column{{Name: "LOCKKEEPER_version", Type: flush.Text}}},
 	} {
-		assert.ErrorContains(t, m.Check(), "reserved", name)
+		t.Run(name, func(t *testing.T) { assert.ErrorContains(t, m.Check(), "reserved") })
 	}
 }
 
-// TestOneTableTwice: two mappings for one table would overwrite each other's rows, and within one batch
+// Two mappings for one table would overwrite each other's rows, and within one batch
 // one of the rows would be dropped.
-func TestOneTableTwice(t *testing.T) {
+func TestNewRejectsTwoMappingsOfSameColumns(t *testing.T) {
 	t.Parallel()
 	other := flushtest.Players()
 	other.Keys, other.Table = "gamer:{id}", "Player"
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	mappings := []flush.Mapping{flushtest.Players(), other}
+
 	_, err := flush.New(env.Conn, env.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings})
-	assert.ErrorContains(t, err, "Player", "flush.New")
+
+	assert.ErrorContains(t, err, "Player")
 }
 
-// TestMappingThatCoversAnother: a mapping that can never get a key is refused.
-func TestMappingThatCoversAnother(t *testing.T) {
+func TestNewRejectsUnreachableMapping(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
-	for _, pair := range [][2]string{{"p:{id}", "p:{x}"}, {"p:{id*}", "p:{id}"}} {
-		a, b := flushtest.Players(), flushtest.Players()
-		a.Keys, b.Keys, b.Table = pair[0], pair[1], "other"
-		b.Key = []flush.Column{{Name: "id", Field: strings.Trim(pair[1], "p:{}"), Type: flush.Int64}}
-		a.Key = []flush.Column{{Name: "id", Type: flush.Int64}}
-		sink, err := flush.NewSQL(env.DB, env.Database.Kind, []flush.Mapping{a, b})
-		require.NoError(t, err)
-		_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
-		assert.ErrorContains(t, err, "it is unreachable", pair)
-		if _, err := flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}}); pair[0] != "p:{id}" && err != nil {
-			t.Errorf("%v the other way round: %v", pair, err)
-		}
+	tests := map[string]struct {
+		first, second, secondPart string
+		worksIfSwapped            bool
+	}{
+		"equivalent patterns":   {first: "p:{id}", second: "p:{x}", secondPart: "x"},
+		"broader pattern first": {first: "p:{id*}", second: "p:{id}", secondPart: "id", worksIfSwapped: true},
+	}
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			a, b := flushtest.Players(), flushtest.Players()
+			a.Keys, b.Keys = tt.first, tt.second
+			a.Key = []flush.Column{{Name: "id", Type: flush.Int64}}
+			b.Key = []flush.Column{{Name: "id", Field: tt.secondPart, Type: flush.Int64}}
+			b.Table = "other"
+			sink, err := flush.NewSQL(env.DB, env.Database.Kind, []flush.Mapping{a, b})
+			require.NoError(t, err)
+
+			_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
+			assert.ErrorContains(t, err, "it is unreachable")
+
+			if tt.worksIfSwapped {
+				_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}})
+				assert.NoError(t, err)
+			}
+		})
 	}
 }
 
@@ -71,13 +84,15 @@ func TestDeletesOfEntriesNeedTheirOwner(t *testing.T) {
 		"never deletes rows":                 func(m *flush.Mapping) { m.Take = true },
 		"only with missing: delete":          func(m *flush.Mapping) { m.Missing, m.ScanDeletes = "", 0.1 },
 	} {
-		m := flushtest.Carts()
-		edit(&m)
-		(&flushtest.Env{T: t}).AssertContains(m.Check(), want)
+		t.Run(want, func(t *testing.T) {
+			m := flushtest.Carts()
+			edit(&m)
+			assert.ErrorContains(t, m.Check(), want)
+		})
 	}
 }
 
-func TestSettingsOfStayingKeysAreChecked(t *testing.T) {
+func TestCheckRejectsInvalidKeepKeysSettings(t *testing.T) {
 	t.Parallel()
 	for want, edit := range map[string]func(m *flush.Mapping){
 		"keep_keys needs take":       func(m *flush.Mapping) { m.Take = false },
@@ -86,42 +101,50 @@ func TestSettingsOfStayingKeysAreChecked(t *testing.T) {
 		"group needs source: stream": func(m *flush.Mapping) { m.Group = "g" },
 		"inside JSON":                func(m *flush.Mapping) { m.Source, m.Columns[0].Field = flush.Hashes, "data.views" },
 		"move it to key": func(m *flush.Mapping) {
-			m.Write, m.Columns, m.SQL = "", nil, []string{"UPDATE post SET seen = :seen WHERE id = :id"}
+			m.Write, m.Columns = "", nil
+			m.SQL = []string{"UPDATE post SET seen = :seen WHERE id = :id"}
 			m.Values = []flush.Column{{Name: "seen", Field: "value", Type: flush.Timestamp}}
 		},
 		"choose one way": func(m *flush.Mapping) { m.Changed, m.Follow = "viewed", true },
 		"remove changed": func(m *flush.Mapping) { m.Changed, m.Keys = "viewed", "views" },
 	} {
-		m := flushtest.WithKeepKeys(flushtest.ViewKeys())
-		edit(&m)
-		assert.ErrorContains(t, m.Check(), want)
+		t.Run(want, func(t *testing.T) {
+			m := flushtest.WithKeepKeys(flushtest.ViewKeys())
+			edit(&m)
+			assert.ErrorContains(t, m.Check(), want)
+		})
 	}
 }
 
 func TestOnlyEqualConstantsConflict(t *testing.T) {
 	t.Parallel()
-	mapping := func(keys, typeAndConstant string) flush.Mapping {
-		typ, constant, _ := strings.Cut(typeAndConstant, " ")
-		m := flushtest.BannedSet()
-		m.Keys = keys
-		m.Key = []flush.Column{{Name: "list", Type: flush.Type(typ), Constant: &constant}}
-		return m
+	constant := func(typ flush.Type, value string) flush.Column {
+		return flush.Column{Name: "list", Type: typ, Constant: &value}
 	}
-	for _, c := range []struct {
-		a, b         string
+	yes := constant("bool", "true")
+	newYear := constant("timestamp", "2026-01-01T00:00:00Z")
+	unixNewYear := constant("timestamp(s)", "1767225600")
+	tests := map[string]struct {
+		a, b         flush.Column
 		wantConflict bool
 	}{
-		{"bool true", "bool false", false},
-		{"bool true", "bool 1", true},
-		{"bool true", "int64 1", true},
-		{"timestamp 2026-01-01T00:00:00Z", "timestamp 2026-01-02T00:00:00Z", false},
-		{"timestamp 2026-01-01T00:00:00Z", "timestamp 2026-01-01T02:00:00+02:00", true},
-		{"timestamp(s) 1767225600", "timestamp(ms) 1767225600000", true},
-		{"timestamp(s) 1767225600", "timestamp(ms) 1767225601000", false},
-	} {
-		err := flush.CheckMappings([]flush.Mapping{mapping("a", c.a), mapping("b", c.b)})
-		if (err != nil) != c.wantConflict {
-			t.Errorf("%s and %s: got %v, want a conflict: %t", c.a, c.b, err, c.wantConflict)
-		}
+		"different bools":   {a: yes, b: constant("bool", "false")},
+		"other spelling":    {a: yes, b: constant("bool", "1"), wantConflict: true},
+		"bool and integer":  {a: yes, b: constant("int64", "1"), wantConflict: true},
+		"different days":    {a: newYear, b: constant("timestamp", "2026-01-02T00:00:00Z")},
+		"other offset":      {a: newYear, b: constant("timestamp", "2026-01-01T02:00:00+02:00"), wantConflict: true},
+		"other unit":        {a: unixNewYear, b: constant("timestamp(ms)", "1767225600000"), wantConflict: true},
+		"different seconds": {a: unixNewYear, b: constant("timestamp(ms)", "1767225601000")},
+	}
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			a, b := flushtest.BannedSet(), flushtest.BannedSet()
+			a.Keys, b.Keys = "a", "b"
+			a.Key, b.Key = []flush.Column{tt.a}, []flush.Column{tt.b}
+
+			err := flush.CheckMappings([]flush.Mapping{a, b})
+
+			assert.Equal(t, err != nil, tt.wantConflict, err)
+		})
 	}
 }

@@ -16,8 +16,8 @@ func TestConstantsAreComparedInTheirZone(t *testing.T) {
 		m.Key = []flush.Column{{Name: "list", Type: flush.Timestamp, Zone: "Asia/Shanghai", Constant: &constant}}
 		return m
 	}
-	for other, wantConflict := range map[string]bool{"2026-01-01T00:00:00Z": true, "2026-01-02 08:00:00": false} {
-		err := flush.CheckMappings([]flush.Mapping{mapping("a", "2026-01-01 08:00:00"), mapping("b", other)})
-		assert.Equal(t, err != nil, wantConflict, other, err)
-	}
+	local := mapping("a", "2026-01-01 08:00:00")
+
+	assert.Error(t, flush.CheckMappings([]flush.Mapping{local, mapping("b", "2026-01-01T00:00:00Z")}), "same instant")
+	assert.NoError(t, flush.CheckMappings([]flush.Mapping{local, mapping("b", "2026-01-02 08:00:00")}), "next day")
 }

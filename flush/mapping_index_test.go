@@ -8,7 +8,9 @@ import (
 
 func TestCheckMappingsFindsEveryCoveredPattern(t *testing.T) {
 	t.Parallel()
-	patterns := []string{"a", "a:1", "a:1:b", "a:{{}}", "{id}", "{id*}", "a:{id}", "a:{n}", "a:{id*}", "a:{id}:b", "{a}:{b}", "a:{"}
+	patterns := []string{
+		"a", "a:1", "a:1:b", "a:{{}}", "{id}", "{id*}", "a:{id}", "a:{n}", "a:{id*}", "a:{id}:b", "{a}:{b}", "a:{",
+	}
 	for _, first := range patterns {
 		for _, second := range patterns {
 			mappings := []flush.Mapping{{Keys: first, Table: "first"}, {Keys: second, Table: "second"}}

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -21,12 +22,14 @@ func newViewsJob(t *testing.T, conn lockkeeper.Conn, lockPrefix string) (*lockke
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{Prefix: lockPrefix, TTL: time.Hour})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
+
 	db, err := sql.Open("sqlite", "file:"+t.TempDir()+"/views.db?_pragma=synchronous(off)")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	db.SetMaxOpenConns(1)
-	_, err = db.Exec("CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)")
-	require.NoError(t, err)
+	storetest.Exec(t, db, "CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)")
+	storetest.Exec(t, db, "INSERT INTO articles VALUES (7, 1000)")
+
 	return locks, db, flush.Config{Job: "views", Mappings: []flush.Mapping{{
 		Keys: "views:{id}", Source: flush.Strings, Take: true,
 		Table: "articles", Write: flush.Update,
@@ -55,16 +58,12 @@ func TestOpenChoosesThePrefix(t *testing.T) {
 					stop()
 				}
 			}
+
 			engine, err := flush.Open(ctx, locks, db, sqlfence.SQLite, cfg)
 			require.NoError(t, err)
-			if err := engine.Run(ctx, locks); err != context.Canceled {
-				t.Fatalf("Run returned %v, want context.Canceled", err)
-			}
+			require.Equal(t, engine.Run(ctx, locks), context.Canceled)
 
-			var views int
-			err = db.QueryRow("SELECT views FROM articles").Scan(&views)
-			assert.NoError(t, err)
-			assert.Equal(t, views, 1003)
+			assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT views FROM articles"), 1003)
 			if want := flush.KeysOf(test.want, cfg.Job).Control; !slices.Contains(server.Keys(), want) {
 				t.Errorf("got the Redis keys %q, want %q among them", server.Keys(), want)
 			}
@@ -83,18 +82,17 @@ func TestFailedOpenCreatesNoTables(t *testing.T) {
 		cfg   flush.Config
 		want  string
 	}{
-		"no lock client":   {t.Context(), nil, db, cfg, "nil lock client"},
-		"no database":      {t.Context(), locks, nil, cfg, "nil"},
-		"no mappings":      {t.Context(), locks, db, flush.Config{Job: "views"}, "no mappings"},
-		"failed migration": {canceled, locks, db, cfg, "context canceled"},
+		"no lock client":   {ctx: t.Context(), db: db, cfg: cfg, want: "nil lock client"},
+		"no database":      {ctx: t.Context(), locks: locks, cfg: cfg, want: "nil"},
+		"no mappings":      {ctx: t.Context(), locks: locks, db: db, cfg: flush.Config{Job: "views"}, want: "no mappings"},
+		"failed migration": {ctx: canceled, locks: locks, db: db, cfg: cfg, want: "context canceled"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := flush.Open(test.ctx, test.locks, test.db, sqlfence.SQLite, test.cfg)
+
 			assert.ErrorContains(t, err, test.want)
-			var created int
-			if err := db.QueryRow("SELECT count(*) FROM sqlite_master WHERE name <> 'articles'").Scan(&created); err != nil || created != 0 {
-				t.Errorf("got %d new tables and error %v, want none", created, err)
-			}
+			const countNewTables = "SELECT count(*) FROM sqlite_master WHERE name <> 'articles'"
+			assert.Equal(t, storetest.QueryValue[int](t, db, countNewTables), 0)
 		})
 	}
 }

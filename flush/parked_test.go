@@ -10,27 +10,35 @@ import (
 func TestParkedCollectionComesBackAfterADrop(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "fans:{id}", Source: flush.Sets, Table: "fans", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("member int64"),
+		Keys: "fans:{id}", Source: flush.Sets, Table: "fans", Create: true,
+		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("member int64"),
 	})
 	env.DoMarked("fans:1", "SADD", "1", "12.5")
 	s := env.NewSession()
 	env.PassUntilIdle(s)
+
 	_, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), env.AllParked()...)
 	env.RequireNoError(err)
 	env.PassUntilIdle(s)
+
 	env.AssertParked("fans:1", "prevents the key from deleting rows")
 }
 
 func TestDroppedKeyOfAnotherTypeStaysDropped(t *testing.T) {
 	t.Parallel()
-	fans := flush.Mapping{Keys: "fans:{id}", Source: flush.Sets, Follow: true, Table: "fans", Create: true, Key: flushtest.Columns("id text"), Columns: flushtest.Columns("member int64")}
+	fans := flush.Mapping{
+		Keys: "fans:{id}", Source: flush.Sets, Follow: true, Table: "fans", Create: true,
+		Key: flushtest.Columns("id text"), Columns: flushtest.Columns("member int64"),
+	}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), fans, flushtest.BannedSet())
 	env.Do("MSET", "fans:count", 1, "banned", 1)
 	s := env.NewSession()
 	env.PassUntilIdle(s)
 	env.AssertDirtyAndParked(0, 2)
+
 	_, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), env.AllParked()...)
 	env.RequireNoError(err)
 	env.PassUntilIdle(s)
+
 	env.AssertDirtyAndParked(0, 0)
 }

@@ -19,38 +19,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-func TestProducerDo(t *testing.T) {
+func TestProducerDoRunsCommandAndMarksKey(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for want := int64(10); want <= 30; want += 10 {
 			got, err := env.Producer.Do(t.Context(), "player:7", "HINCRBY", "points", "10")
-			if err != nil || got != want {
-				t.Errorf("HINCRBY: %v, %v; want %d", got, err, want)
-			}
+			assert.NoError(t, err)
+			assert.Equal[any](t, got, want)
 		}
 		env.RunPass()
 		env.AssertRows(flushtest.SelectPlayers, "7 - 30")
 
-		if got, err := env.Producer.Do(t.Context(), "player:7", "unlink"); err != nil || got != int64(1) {
-			t.Errorf("UNLINK: %v, %v", got, err)
-		}
+		unlinked, err := env.Producer.Do(t.Context(), "player:7", "unlink")
+		assert.NoError(t, err)
+		assert.Equal[any](t, unlinked, int64(1))
 		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 
 		// A key is marked even if the command fails. One flush too many does no harm.
 		env.SetMarked("player:8", "name", "Hal", "points", "x")
-		_, err := env.Producer.Do(t.Context(), "player:8", "HINCRBY", "points", "1")
+		_, err = env.Producer.Do(t.Context(), "player:8", "HINCRBY", "points", "1")
 		var reply *lockkeeper.ReplyError
-		assert.True(t, errors.As(err, &reply), "HINCRBY of a text", err)
-		for _, bad := range [][]string{{"", "DEL"}, {"player:1", ""}} {
-			_, err := env.Producer.Do(t.Context(), bad[0], bad[1])
-			assert.Error(t, err, bad)
-		}
-		err = env.Producer.Set(t.Context(), "player:1", "name")
-		assert.Error(t, err, "Set with a field and no value was accepted")
+		assert.True(t, errors.As(err, &reply), "HINCRBY of text must return a ReplyError", err)
+
+		_, err = env.Producer.Do(t.Context(), "", "DEL")
+		assert.Error(t, err, "empty key")
+		_, err = env.Producer.Do(t.Context(), "player:1", "")
+		assert.Error(t, err, "empty command")
+		assert.Error(t, env.Producer.Set(t.Context(), "player:1", "name"), "field without a value")
 	})
 }
 
-func TestMarkScriptByHand(t *testing.T) {
+func TestMarkScriptWorksWithoutProducer(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		eval := func(args ...any) any {
@@ -58,45 +57,48 @@ func TestMarkScriptByHand(t *testing.T) {
 			head := []any{"EVAL", flush.MarkScript(), "4", keys[0], keys[1], keys[2], keys[3]}
 			return env.Do(append(head, args...)...)
 		}
-		if got := eval("U", "HSET", "name", "Eve", "points", "50"); got != int64(2) {
-			t.Errorf("HSET: %v", got)
-		}
+
+		assert.Equal[any](t, eval("U", "HSET", "name", "Eve", "points", "50"), int64(2))
 		env.RunPass()
 		env.AssertRows(flushtest.SelectPlayers, "5 Eve 50")
-		if got := eval("U", "HINCRBY", "points", "1"); got != int64(51) {
-			t.Errorf("HINCRBY: %v", got)
-		}
+
+		assert.Equal[any](t, eval("U", "HINCRBY", "points", "1"), int64(51))
 		env.RunPass()
 		env.AssertRows(flushtest.SelectPlayers, "5 Eve 51")
-		if got := eval("D", "DEL"); got != int64(1) {
-			t.Errorf("DEL: %v", got)
-		}
+
+		assert.Equal[any](t, eval("D", "DEL"), int64(1))
 		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 		env.AssertRows(flushtest.SelectPlayers, "")
+
 		if want := "lockkeeper:flush:{players}:"; !strings.HasPrefix(env.Keys().Mark("player:5")[1], want) {
-			t.Errorf("keys %q do not begin with %q", env.Keys(), want)
+			t.Errorf("got the keys %q, want the prefix %q", env.Keys(), want)
 		}
 	})
 }
 
-// A mark with another operation than U or D is refused, and nothing is written.
-func TestMarkOperation(t *testing.T) {
+func TestMarkScriptRejectsUnknownOperation(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		keys := env.Keys().Mark("player:1")
 		for _, op := range []string{"", "d", "X"} {
-			err := env.Redis.Eval(t.Context(), flush.MarkScript(), env.Keys().Mark("player:1"), op, "HSET", "name", "x").Err()
+			err := env.Redis.Eval(t.Context(), flush.MarkScript(), keys, op, "HSET", "name", "x").Err()
 			assert.ErrorContains(t, err, "U or D", op)
 		}
-		assert.Equal(t, env.Redis.DBSize(t.Context()).Val(), 0)
+
+		assert.Equal(t, env.Redis.DBSize(t.Context()).Val(), 0, "nothing may be written")
 	})
 }
 
-// TestCommandsOfSeveralKeys: a command that would change a key without a mark is refused.
-func TestCommandsOfSeveralKeys(t *testing.T) {
+// They would change a key without marking it as dirty.
+func TestProducerRejectsMultiKeyCommands(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for _, command := range [][]string{
-		{"rename", "player:2"}, {"SMOVE", "b", "m"}, {"DEL", "player:2"}, {"SORT", "ALPHA", "store", "player:2"}, {"MSET", "v", "player:2", "v"},
+		{"rename", "player:2"},
+		{"SMOVE", "b", "m"},
+		{"DEL", "player:2"},
+		{"SORT", "ALPHA", "store", "player:2"},
+		{"MSET", "v", "player:2", "v"},
 	} {
 		_, err := env.Producer.Do(t.Context(), "player:1", command[0], command[1:]...)
 		assert.ErrorContains(t, err, "another key", command)
@@ -104,18 +106,19 @@ func TestCommandsOfSeveralKeys(t *testing.T) {
 	env.AssertDirtyAndParked(0, 0)
 }
 
-// TestWriteThatEmptiesAKey: Redis deletes a set with its last member, and the flush deletes
-// its rows.
-func TestWriteThatEmptiesAKey(t *testing.T) {
+// Redis deletes a collection together with its last element.
+func TestRemovingLastElementDeletesRows(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		env.DoMarked("player:1:set", "SADD", "a", "b")
 		env.DoMarked("player:1:hash", "HSET", "name", "Ann")
 		env.RunPass()
 		env.AssertRows("SELECT count(*) FROM player_set", "2")
+
 		env.DoMarked("player:1:set", "SREM", "a")
 		env.RunPass()
 		env.AssertRows("SELECT member FROM player_set", "b")
+
 		env.DoMarked("player:1:set", "SREM", "b")
 		env.DoMarked("player:1:hash", "HDEL", "name")
 		env.AssertStats(env.RunPass(), flush.Stats{Keys: 2, Deletes: 2})
@@ -124,9 +127,7 @@ func TestWriteThatEmptiesAKey(t *testing.T) {
 	}, flushtest.PlayerKeysOfEachType()...)
 }
 
-// TestEmptied: a key that loses its last element through a marked write is deleted. An expired
-// key is not.
-func TestEmptied(t *testing.T) {
+func TestEmptiedKeyLosesRowsButExpiredKeyKeepsThem(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		s := env.NewSession()
@@ -135,33 +136,37 @@ func TestEmptied(t *testing.T) {
 		env.DoMarked("board:1", "ZADD", "1", "1")
 		env.DoMarked("tags:2", "SADD", "a")
 		env.RunPassWith(s)
+
 		env.DoMarked("tags:1", "SREM", "a")
 		env.DoMarked("queue:1", "LPOP")
 		env.DoMarked("board:1", "ZREM", "1")
 		env.DoMarked("tags:2", "SADD", "b")
 		env.Do("DEL", "tags:2") // no mark, as if it had expired
+
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 4, Deletes: 3, Missing: 1})
 		env.AssertTables(map[string]string{"id, tag FROM tag": "2 a", "id FROM queue": "", "id FROM board": ""})
 	}, flushtest.AllSources()...)
 }
 
-// TestRecordedDeleteStays: a command that changes nothing does not turn a recorded delete into a new
-// value.
+// A command that changes nothing doesn't turn a recorded delete into an update.
 func TestRecordedDeleteStays(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for name, after := range map[string]func(){
-		"a command without effect": func() { env.DoMarked("player:1", "EXPIRE", "100") },
-		"a set of the application": func() { env.Do("SADD", env.Keys().Changed, "player:1") },
+		"a command without effect":  func() { env.DoMarked("player:1", "EXPIRE", "100") },
+		"a mark in the changed set": func() { env.Do("SADD", env.Keys().Changed, "player:1") },
 	} {
 		env.SetMarked("player:1", "name", "Ann")
 		env.RunPass()
+
 		env.DeleteMarked("player:1")
 		after()
+
 		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 		env.AssertRows(flushtest.SelectPlayers, "")
-		require.False(t, t.Failed(), name)
+		require.False(t, t.Failed(), "the delete must survive "+name)
 	}
+
 	// A new value after the delete counts.
 	env.DeleteMarked("player:1")
 	env.SetMarked("player:1", "name", "Amy")
@@ -169,58 +174,60 @@ func TestRecordedDeleteStays(t *testing.T) {
 	env.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 }
 
-// TestOwnTransaction: an application with its own transaction adds the key to a set
-// there.
-func TestOwnTransaction(t *testing.T) {
+func TestApplicationCanMarkKeysInItsOwnTransaction(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		s := env.NewSession()
-		k, ctx := env.Keys(), t.Context()
+		keys := env.Keys()
+		ctx := t.Context()
+
 		env.DoInTransaction(func(p redis.Pipeliner) {
 			p.HSet(ctx, "player:1", "name", "Ann")
 			p.HSet(ctx, "player:2", "name", "Bob")
 			p.RPush(ctx, "queue:1", "x")
-			p.SAdd(ctx, k.Changed, "player:1", "player:2", "queue:1")
+			p.SAdd(ctx, keys.Changed, "player:1", "player:2", "queue:1")
 		})
-		if n := env.Do("SCARD", k.Changed); n != int64(3) {
-			t.Fatalf("%v keys wait", n)
-		}
+		require.Equal[any](t, env.Do("SCARD", keys.Changed), int64(3))
 		st, err := env.NewEngine(env.Conn, nil).Status(ctx)
 		assert.NoError(t, err)
 		assert.Equal(t, st.Dirty, 3)
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
 		env.AssertDirtyAndParked(0, 0)
+
 		env.DoInTransaction(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:1", "queue:1")
-			p.SAdd(ctx, k.Deleted, "player:1", "queue:1")
+			p.SAdd(ctx, keys.Deleted, "player:1", "queue:1")
 			p.HSet(ctx, "player:2", "points", "2")
-			p.SAdd(ctx, k.Deleted, "player:2") // in deleted, but it exists
-			p.SAdd(ctx, k.Changed, "player:3") // in changed, but it does not exist
+			p.SAdd(ctx, keys.Deleted, "player:2") // in deleted, but it exists
+			p.SAdd(ctx, keys.Changed, "player:3") // in changed, but it does not exist
 		})
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 1, Deletes: 2, Missing: 1})
 		env.AssertRows(flushtest.SelectPlayers, "2 Bob 2")
 		env.AssertRows("SELECT id FROM queue", "")
+
 		// A key in both sets, in either order: what counts is whether it exists.
 		env.DoInTransaction(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:2")
-			p.SAdd(ctx, k.Deleted, "player:2", "player:4")
-			p.SAdd(ctx, k.Changed, "player:2", "player:4")
+			p.SAdd(ctx, keys.Deleted, "player:2", "player:4")
+			p.SAdd(ctx, keys.Changed, "player:2", "player:4")
 			p.HSet(ctx, "player:4", "name", "Dan")
 		})
 		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 		env.AssertRows(flushtest.SelectPlayers, "4 Dan -")
 		env.AssertDirtyAndParked(0, 0)
 
-		// More keys than one request can take in are all flushed in one pass.
+		// One pass flushes more keys than fit into one request.
+		const many = 1100
 		env.DoInTransaction(func(p redis.Pipeliner) {
-			for i := range 1100 {
+			for i := range many {
 				key := fmt.Sprintf("player:%d", 100+i)
 				p.HSet(ctx, key, "points", i)
-				p.SAdd(ctx, k.Changed, key)
+				p.SAdd(ctx, keys.Changed, key)
 			}
 		})
-		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1100, Upserts: 1100})
-		env.AssertRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: many, Upserts: many})
+		wantCountAndSum := fmt.Sprint(many, many*(many-1)/2)
+		env.AssertRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", wantCountAndSum)
 	}, flushtest.AllSources()...)
 }
 
@@ -229,10 +236,12 @@ func TestOwnTransaction(t *testing.T) {
 func TestMarksWhileTheSlotMoves(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the move of a slot")
-	c := &flushtest.Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
-	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Nodes[0].Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
-	defer c.Client.Close()
-	env := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
+	cluster := &flushtest.Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
+	cluster.Client = redis.NewClusterClient(&redis.ClusterOptions{
+		Addrs: []string{cluster.Nodes[0].Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout,
+	})
+	defer cluster.Client.Close()
+	env := flushtest.NewEnv(t, cluster.Client, flushtest.TaggedPlayers())
 	for i := range 3 {
 		env.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", "1")
 	}
@@ -241,7 +250,8 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	env.SetMarked(flushtest.TaggedPrefix+"0", "points", "2") // now all keys of the script exist
 
 	slot := strconv.Itoa(int(script.Slot(flushtest.TaggedPrefix)))
-	from, to := c.Nodes[c.NodeOf(flushtest.TaggedPrefix)], c.Nodes[(c.NodeOf(flushtest.TaggedPrefix)+1)%3]
+	owner := cluster.NodeOf(flushtest.TaggedPrefix)
+	from, to := cluster.Nodes[owner], cluster.Nodes[(owner+1)%3]
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
 	env.DeleteMarked(flushtest.TaggedPrefix + "1")
@@ -249,12 +259,14 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	go func() {
 		written <- env.Producer.Set(t.Context(), flushtest.TaggedPrefix+"3", "name", "new", "points", "3")
 	}()
-	c.MoveSlot(t, flushtest.TaggedPrefix, func() {
+	cluster.MoveSlot(t, flushtest.TaggedPrefix, func() {
 		env.DeleteMarked(flushtest.TaggedPrefix + "2")
 		redistest.WaitFor(t, "the new key is refused", func() bool {
-			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
+			errorStats := from.Do(t, "INFO", "errorstats").(string) + to.Do(t, "INFO", "errorstats").(string)
+			return strings.Contains(errorStats, "TRYAGAIN")
 		})
 	})
+
 	require.NoError(t, <-written)
 	env.RunPassWith(s)
 	env.AssertRows(flushtest.SelectPlayers, "0 n 2;3 new 3")

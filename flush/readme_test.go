@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -81,23 +82,20 @@ func TestReadme(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	server := redistest.Start(t)
+
 	var fence lockkeeper.Fence
 	err := nightlyReport(ctx, server.Addr(), func(_ context.Context, f lockkeeper.Fence) error {
 		fence = f
 		return nil
 	})
 	require.NoError(t, err)
-	require.True(t, fence.Valid())
+	require.True(t, fence.Valid(), "the fencing token must be valid", fence)
 
 	conn := redistest.NewConn(server.Addr())
 	t.Cleanup(conn.Close)
 	require.NoError(t, errors.Join(changePlayers(ctx, conn), changeMorePlayers(ctx, conn)))
-	if points := server.Do(t, "HGET", "player:7", "points"); points != "22" {
-		t.Errorf("player:7 has %v points, want 22", points)
-	}
-	if n := server.Do(t, "ZCARD", flush.KeysOf("", "players").Dirty); n != int64(2) {
-		t.Errorf("%v keys are marked, want 2", n)
-	}
+	assert.Equal(t, server.Do(t, "HGET", "player:7", "points"), "22")
+	assert.Equal[any](t, server.Do(t, "ZCARD", flush.KeysOf("", "players").Dirty), int64(2))
 
 	db, _, err := store.Open(ctx, "sqlite:"+filepath.Join(t.TempDir(), "x.db"))
 	require.NoError(t, err)
@@ -105,15 +103,11 @@ func TestReadme(t *testing.T) {
 	fences, err := sqlfence.New(db, sqlfence.SQLite)
 	require.NoError(t, err)
 	require.NoError(t, fences.Migrate(ctx))
-	if _, err := db.Exec("CREATE TABLE totals (n INTEGER); INSERT INTO totals VALUES (0)"); err != nil {
-		t.Fatal(err)
-	}
+	storetest.Exec(t, db, "CREATE TABLE totals (n INTEGER); INSERT INTO totals VALUES (0)")
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
+
 	require.NoError(t, countUnderClaim(ctx, db, locks))
-	var n int
-	err = db.QueryRow("SELECT n FROM totals").Scan(&n)
-	assert.NoError(t, err)
-	assert.Equal(t, n, 1)
+	assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT n FROM totals"), 1)
 }

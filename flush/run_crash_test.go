@@ -15,35 +15,36 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestServerKilled: a database that crashes while workers use it, and comes back.
-func TestServerKilled(t *testing.T) {
+func TestDatabaseCrashesLoseNoChange(t *testing.T) {
 	testcost.Long(t, "the tests that need a database server of their own")
 	t.Parallel()
-	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB} {
+	dialects := map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}
+	for kind, dialect := range dialects {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
-			database := storetest.Database{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
+			database := storetest.Database{Kind: dialect, URL: server.NewDatabase(t)}
 			env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), flushtest.AllSources()...)
 			for _, name := range []string{"a", "b"} {
 				env.StartWorker(name, env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) {
 					cfg.Batch = 20
 				})
 			}
-			app := newApplication(env, 40)
-			for turn := range 3 {
+
+			const ids, crashes = 40, 3
+			app := newApplication(env, ids)
+			for range crashes {
 				app.write(150)
 				env.WaitForStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
 				server.Kill()
 				app.write(100)
 				require.NoError(t, server.Restart())
-				if turn == 2 {
-					app.write(50)
-				}
 			}
+			app.write(50)
+
 			env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
 			env.AssertDirtyAndParked(0, 0)
 			env.DB = env.Database.Open(t) // the old connections are broken
-			app.compare()
+			app.assertTables()
 		})
 	}
 }
@@ -51,7 +52,7 @@ func TestServerKilled(t *testing.T) {
 // An application writes to keys of all sources, and knows what the tables must have.
 type application struct {
 	*flushtest.Env
-	dice   *rand.Rand
+	rng    *rand.Rand
 	ids    int
 	hashes map[int]int
 	sets   map[int]map[int]bool
@@ -61,16 +62,18 @@ type application struct {
 }
 
 func newApplication(env *flushtest.Env, ids int) *application {
-	return &application{Env: env, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
-		hashes: map[int]int{}, sets: map[int]map[int]bool{}, lists: map[int][]int{}, events: map[string]int{}}
+	return &application{
+		Env: env, rng: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
+		hashes: map[int]int{}, sets: map[int]map[int]bool{}, lists: map[int][]int{}, events: map[string]int{},
+	}
 }
 
 func (a *application) write(times int) {
 	a.T.Helper()
 	for range times {
 		a.n++
-		id, n := a.dice.IntN(a.ids), strconv.Itoa(a.n)
-		switch a.dice.IntN(8) {
+		id, n := a.rng.IntN(a.ids), strconv.Itoa(a.n)
+		switch a.rng.IntN(8) {
 		case 0:
 			a.DeleteMarked(fmt.Sprint("player:", id))
 			delete(a.hashes, id)
@@ -81,11 +84,11 @@ func (a *application) write(times int) {
 			if a.sets[id] == nil {
 				a.sets[id] = map[int]bool{}
 			}
-			member := a.dice.IntN(10)
+			member := a.rng.IntN(10)
 			a.DoMarked(fmt.Sprint("tags:", id), "SADD", strconv.Itoa(member))
 			a.sets[id][member] = true
 		case 4:
-			member := a.dice.IntN(10)
+			member := a.rng.IntN(10)
 			a.DoMarked(fmt.Sprint("tags:", id), "SREM", strconv.Itoa(member))
 			delete(a.sets[id], member)
 		case 5:
@@ -104,8 +107,8 @@ func (a *application) write(times int) {
 	}
 }
 
-// compare compares all tables with the values that were written.
-func (a *application) compare() {
+// assertTables checks all tables against the values that were written.
+func (a *application) assertTables() {
 	a.T.Helper()
 	var players, tags, queue, events []string
 	for id, n := range a.hashes {
@@ -124,8 +127,9 @@ func (a *application) compare() {
 	for entry, n := range a.events {
 		events = append(events, fmt.Sprint(entry, "|", n))
 	}
-	wantLinesInAnyOrder(a.Env, "SELECT id, score FROM player", players)
-	wantLinesInAnyOrder(a.Env, "SELECT id, tag FROM tag", tags)
-	wantLinesInAnyOrder(a.Env, "SELECT id, position, item FROM queue", queue)
-	wantLinesInAnyOrder(a.Env, "SELECT id, entry, n FROM event", events)
+
+	assertRowsInAnyOrder(a.Env, "SELECT id, score FROM player", players)
+	assertRowsInAnyOrder(a.Env, "SELECT id, tag FROM tag", tags)
+	assertRowsInAnyOrder(a.Env, "SELECT id, position, item FROM queue", queue)
+	assertRowsInAnyOrder(a.Env, "SELECT id, entry, n FROM event", events)
 }

@@ -20,47 +20,51 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// somePackages is how many packages of the list are used, and filedPackages of how many also the files.
+// The test uses at most maxPackages packages, and lists the files of the first packagesWithFiles.
 const (
-	somePackages  = 250
-	filedPackages = 40
+	maxPackages       = 250
+	packagesWithFiles = 40
 )
 
-// A debian is an installed package of this machine.
-type debian struct {
+// A debianPackage is an installed package of this machine.
+type debianPackage struct {
 	name, version, arch, section, summary, description, depends string
 	size                                                        int64
 	essential                                                   bool
 	files                                                       []string
 }
 
-// debianPackages reads the list of packages, which is text that other people have written.
-func debianPackages(t *testing.T) []*debian {
+// debianPackages lists the host's packages, as a source of real-world text.
+func debianPackages(t *testing.T) []*debianPackage {
 	t.Helper()
 	if _, err := osexec.LookPath("dpkg-query"); err != nil {
 		require.NotEqual(t, os.Getenv("CI"), "true", err)
 		t.Skip("no dpkg-query, which lists the packages of Debian")
 	}
+
 	const end = "\x1e"
-	out, err := osexec.Command("dpkg-query", "-W", "-f", "${binary:Package}\x1f${Version}\x1f${Architecture}\x1f${Section}\x1f${Installed-Size}\x1f"+
-		"${Essential}\x1f${Depends}\x1f${binary:Summary}\x1f${Description}"+end).Output()
+	const format = "${binary:Package}\x1f${Version}\x1f${Architecture}\x1f${Section}\x1f${Installed-Size}\x1f" +
+		"${Essential}\x1f${Depends}\x1f${binary:Summary}\x1f${Description}" + end
+	out, err := osexec.Command("dpkg-query", "-W", "-f", format).Output()
 	require.NoError(t, err)
-	var list []*debian
+	var list []*debianPackage
 	for record := range strings.SplitSeq(strings.TrimSuffix(string(out), end), end) {
 		f := strings.Split(record, "\x1f")
 		require.Len(t, f, 9, record)
 		kib, _ := strconv.ParseInt(f[4], 10, 64) // a few have none
-		list = append(list, &debian{name: f[0], version: f[1], arch: f[2], section: f[3], size: kib * 1024,
+		list = append(list, &debianPackage{name: f[0], version: f[1], arch: f[2], section: f[3], size: kib * 1024,
 			essential: f[5] == "yes", depends: f[6], summary: f[7], description: f[8]})
 	}
-	for len(list) >= 2*somePackages { // every other one, because neighbours are alike
+
+	for len(list) >= 2*maxPackages { // every other one, because neighbours are alike
 		for i := range len(list) / 2 {
 			list[i] = list[2*i]
 		}
 		list = list[:len(list)/2]
 	}
-	list = list[:min(somePackages, len(list))]
-	for _, p := range list[:min(filedPackages, len(list))] {
+	list = list[:min(maxPackages, len(list))]
+
+	for _, p := range list[:min(packagesWithFiles, len(list))] {
 		out, err := osexec.Command("dpkg", "-L", p.name).Output()
 		if err != nil {
 			continue // it was removed meanwhile
@@ -72,6 +76,7 @@ func debianPackages(t *testing.T) []*debian {
 			}
 		}
 	}
+
 	if len(list) < 20 {
 		t.Skip("optional: there are only ", len(list), " packages of Debian")
 	}
@@ -82,26 +87,36 @@ func debianMappings() []flush.Mapping {
 	name := func() []flush.Column { return []flush.Column{{Name: "name", Type: flush.Text}} }
 	return []flush.Mapping{
 		{Keys: "pkg:{name*}", Table: "package", Create: true, Key: name(), Columns: []flush.Column{
-			{Name: "version", Type: flush.Text, Required: true}, {Name: "arch", Type: flush.Text}, {Name: "section", Type: flush.Text, Empty: flush.EmptyNull},
-			{Name: "bytes", Type: flush.Uint64}, {Name: "essential", Type: flush.Bool}, {Name: "depends", Type: flush.Text},
-			{Name: "summary", Type: flush.Text}, {Name: "description", Type: flush.Text}, {Name: "raw", Field: "description", Type: flush.Bytes},
+			{Name: "version", Type: flush.Text, Required: true}, {Name: "arch", Type: flush.Text},
+			{Name: "section", Type: flush.Text, Empty: flush.EmptyNull},
+			{Name: "bytes", Type: flush.Uint64}, {Name: "essential", Type: flush.Bool},
+			{Name: "depends", Type: flush.Text},
+			{Name: "summary", Type: flush.Text}, {Name: "description", Type: flush.Text},
+			{Name: "raw", Field: "description", Type: flush.Bytes},
 		}},
-		{Keys: "files/{name*}", Table: "file", Create: true, Source: flush.Sets, Key: name(), Columns: []flush.Column{{Name: "path", Field: "member", Type: flush.Text}}},
-		{Keys: "needs/{name*}", Table: "needs", Create: true, Source: flush.SortedSets, Key: name(),
-			Columns: []flush.Column{{Name: "what", Field: "member", Type: flush.Text}, {Name: "place", Field: "score", Type: flush.Float64}}},
-		{Keys: "history/{shelf}", Table: "history", Create: true, Source: flush.Streams, Key: []flush.Column{{Name: "shelf", Type: flush.Text}},
-			Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "name", Type: flush.Text}, {Name: "version", Type: flush.Text}}},
+		{
+			Keys: "files/{name*}", Table: "file", Create: true, Source: flush.Sets,
+			Key: name(), Columns: flushtest.Columns("path text member"),
+		},
+		{
+			Keys: "needs/{name*}", Table: "needs", Create: true, Source: flush.SortedSets,
+			Key: name(), Columns: flushtest.Columns("what text member", "place float64 score"),
+		},
+		{
+			Keys: "history/{shelf}", Table: "history", Create: true, Source: flush.Streams,
+			Key: flushtest.Columns("shelf text"), Columns: flushtest.Columns("entry text id", "name text", "version text"),
+		},
 	}
 }
 
-// TestRealInput: several writers write this machine's packages and their files, and then all of them update
-// and delete at the same time.
-func TestRealInput(t *testing.T) {
+// Several writers store the host's packages and their files, and then update and delete them concurrently.
+func TestConcurrentWritesOfRealDataAreMirrored(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	list := flushtest.SampleIfShort(debianPackages(t))
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.StartWorker("a", env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
+
 		const writers = 4
 		var all sync.WaitGroup
 		for writer := range writers {
@@ -116,9 +131,10 @@ func TestRealInput(t *testing.T) {
 			})
 		}
 		all.Wait()
+
 		env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
 		env.AssertDirtyAndParked(0, 0)
-		compareDebian(env, list)
+		assertPackagesMirrored(env, list)
 	}, debianMappings()...)
 }
 
@@ -128,15 +144,17 @@ type debianWriter struct {
 	writer int
 }
 
-// try is Do for use in other goroutines.
+// try is like DoMarked, but safe to call from any goroutine.
 func (d *debianWriter) try(key, command string, args ...string) {
 	_, err := d.Producer.Do(d.ctx, key, command, args...)
 	assert.NoError(d.T, err)
 }
 
-func (d *debianWriter) write(p *debian) {
-	d.try("pkg:"+p.name, "HSET", "version", p.version, "arch", p.arch, "section", p.section, "bytes", strconv.FormatInt(p.size, 10),
-		"essential", strconv.FormatBool(p.essential), "depends", p.depends, "summary", p.summary, "description", p.description)
+func (d *debianWriter) write(p *debianPackage) {
+	d.try("pkg:"+p.name, "HSET", "version", p.version, "arch", p.arch, "section", p.section,
+		"bytes", strconv.FormatInt(p.size, 10),
+		"essential", strconv.FormatBool(p.essential), "depends", p.depends,
+		"summary", p.summary, "description", p.description)
 	if len(p.files) > 0 {
 		d.try("files/"+p.name, "SADD", p.files...)
 	}
@@ -149,7 +167,7 @@ func (d *debianWriter) write(p *debian) {
 }
 
 // change updates or deletes a package. Several writers may do so at the same time.
-func (d *debianWriter) change(p *debian, i int) {
+func (d *debianWriter) change(p *debianPackage, i int) {
 	switch (i + d.writer) % 9 {
 	case 0:
 		d.try("pkg:"+p.name, "DEL")
@@ -172,34 +190,38 @@ func (d *debianWriter) change(p *debian, i int) {
 	}
 }
 
-// compareDebian compares all fields of all rows with the values on Redis.
-func compareDebian(env *flushtest.Env, list []*debian) {
+// assertPackagesMirrored compares all fields of all rows with the values on Redis.
+func assertPackagesMirrored(env *flushtest.Env, list []*debianPackage) {
 	env.T.Helper()
 	var packages, files, needs, history []string
 	ctx := env.T.Context()
 	field := func(h map[string]string, name string) string {
-		if v, there := h[name]; there && (v != "" || name != "section") {
+		if v, ok := h[name]; ok && (v != "" || name != "section") {
 			return v
 		}
 		return "-"
 	}
+
 	shelves := make(map[string]bool)
 	for _, p := range list {
 		shelves[p.name[:1]] = true
-		h, err1 := env.Redis.HGetAll(ctx, "pkg:"+p.name).Result()
-		members, err2 := env.Redis.SMembers(ctx, "files/"+p.name).Result()
-		scores, err3 := env.Redis.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
-		require.NoError(env.T, err1)
-		require.NoError(env.T, err2)
-		require.NoError(env.T, err3)
+		h, err := env.Redis.HGetAll(ctx, "pkg:"+p.name).Result()
+		require.NoError(env.T, err)
+		members, err := env.Redis.SMembers(ctx, "files/"+p.name).Result()
+		require.NoError(env.T, err)
+		scores, err := env.Redis.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
+		require.NoError(env.T, err)
+
 		if len(h) > 0 && h["version"] != "" {
 			essential := map[string]string{"true": "1", "false": "0", "": "-"}[h["essential"]]
 			raw := "-"
-			if d, there := h["description"]; there {
+			if d, ok := h["description"]; ok {
 				raw = fmt.Sprintf("x%x", d)
 			}
-			packages = append(packages, strings.Join([]string{p.name, h["version"], field(h, "arch"), field(h, "section"), field(h, "bytes"),
-				essential, field(h, "depends"), field(h, "summary"), field(h, "description"), raw}, "|"))
+			packages = append(packages, strings.Join([]string{
+				p.name, h["version"], field(h, "arch"), field(h, "section"), field(h, "bytes"),
+				essential, field(h, "depends"), field(h, "summary"), field(h, "description"), raw,
+			}, "|"))
 		}
 		for _, m := range members {
 			files = append(files, p.name+"|"+m)
@@ -215,25 +237,27 @@ func compareDebian(env *flushtest.Env, list []*debian) {
 			history = append(history, fmt.Sprint(shelf, "|", e.ID, "|", e.Values["name"], "|", e.Values["version"]))
 		}
 	}
+
 	env.T.Logf("%d packages, %d files, %d needs, %d entries", len(packages), len(files), len(needs), len(history))
-	wantLinesInAnyOrder(env, "SELECT name, version, arch, section, bytes, essential, depends, summary, description, raw FROM package", packages)
-	wantLinesInAnyOrder(env, "SELECT name, path FROM file", files)
-	wantLinesInAnyOrder(env, "SELECT name, what, place FROM needs", needs)
-	wantLinesInAnyOrder(env, "SELECT shelf, entry, name, version FROM history", history)
+	const packageColumns = "name, version, arch, section, bytes, essential, depends, summary, description, raw"
+	assertRowsInAnyOrder(env, "SELECT "+packageColumns+" FROM package", packages)
+	assertRowsInAnyOrder(env, "SELECT name, path FROM file", files)
+	assertRowsInAnyOrder(env, "SELECT name, what, place FROM needs", needs)
+	assertRowsInAnyOrder(env, "SELECT shelf, entry, name, version FROM history", history)
 }
 
-// wantLinesInAnyOrder compares rows, with a | between the columns, in any order.
-func wantLinesInAnyOrder(env *flushtest.Env, query string, want []string) {
+// assertRowsInAnyOrder compares rows, with a | between the columns, in any order.
+func assertRowsInAnyOrder(env *flushtest.Env, query string, want []string) {
 	env.T.Helper()
 	got := flushtest.QueryLines(env.T, env.DB, query, "|")
 	slices.Sort(got)
 	slices.Sort(want)
-	if len(want) == 0 {
-		env.T.Errorf("%s: nothing is left to compare", query)
-	}
+
+	assert.NotEqual(env.T, len(want), 0, "nothing is left to compare", query)
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
-			env.T.Errorf("%s: %d rows, want %d; the first that differs, %d:\ngot  %.500q\nwant %.500q", query, len(got), len(want), i,
+			env.T.Errorf("%s: %d rows, want %d; the first that differs, %d:\ngot  %.500q\nwant %.500q",
+				query, len(got), len(want), i,
 				got[min(i, len(got)):min(i+1, len(got))], want[min(i, len(want)):min(i+1, len(want))])
 			return
 		}

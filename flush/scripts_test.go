@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,22 +73,21 @@ func TestScripts(t *testing.T) {
 // CLUSTER SLOTS and CLUSTER NODES in a script crash Valkey 8.0.0: https://github.com/valkey-io/valkey/pull/1063
 func TestNoScriptAsksAboutTheCluster(t *testing.T) {
 	for name, source := range luaSources() {
-		if strings.Contains(source, "'CLUSTER'") {
-			t.Errorf("%s.lua calls CLUSTER", name)
-		}
+		assert.False(t, strings.Contains(source, "'CLUSTER'"), name+".lua must not call CLUSTER")
 	}
 }
 
-// playScripts sends the requests of testdata/scripts.txt, whose head explains the notation.
-func playScripts(ctx context.Context, conn lockkeeper.Conn, empty func()) error {
+// playScripts sends the requests of testdata/scripts.txt, whose header explains the notation.
+func playScripts(ctx context.Context, conn lockkeeper.Conn, flushAll func()) error {
 	text, failures := os.ReadFile("testdata/scripts.txt")
 	const version = "400000000000000" // and one digit; after any server's time, so that the next version is known
 	serverTime := regexp.MustCompile(`\b[12]\d{15}`)
 	for i, line := range strings.Split(string(text), "\n") {
 		if line == "" || line[0] == '#' {
-			empty()
+			flushAll()
 			continue
 		}
+
 		requests, want, _ := strings.Cut(line, " -> ")
 		var replies []string
 		for request := range strings.SplitSeq(strings.ReplaceAll(requests, "@", version), "; ") {
@@ -102,6 +100,7 @@ func playScripts(ctx context.Context, conn lockkeeper.Conn, empty func()) error 
 			for i := range args {
 				args[i] = strings.ReplaceAll(strings.Trim(args[i], "'"), "~", " ")
 			}
+
 			reply, err := script.New(source).Run(ctx, conn, new(script.ShebangSupport), keys, args)
 			var refused *lockkeeper.ReplyError
 			if errors.As(err, &refused) && want != "" {
@@ -111,8 +110,10 @@ func playScripts(ctx context.Context, conn lockkeeper.Conn, empty func()) error 
 			}
 			replies = append(replies, fmt.Sprint(reply))
 		}
-		got := serverTime.ReplaceAllString(strings.NewReplacer(version, "@", "\n", "|").Replace(strings.Join(replies, "; ")), "T")
-		if got != cmp.Or(want, got) {
+
+		got := strings.NewReplacer(version, "@", "\n", "|").Replace(strings.Join(replies, "; "))
+		got = serverTime.ReplaceAllString(got, "T")
+		if want != "" && got != want {
 			failures = errors.Join(failures, fmt.Errorf("scripts.txt:%d: got %s, want %s", i+1, got, want))
 		}
 	}

@@ -85,7 +85,7 @@ func (w *parentWorld) runBacklog() {
 			w.t.Fatalf("after %d s, got %d hits, want the %d that are older than %s", second, got, due, maxHitWait)
 		}
 	}
-	w.wantCount("orders", backlog)
+	w.assertRowCount("orders", backlog)
 }
 
 // sendOrders atomically writes orders of user 1, with an orphan before every orphanEvery of them.

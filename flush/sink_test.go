@@ -34,23 +34,23 @@ func (t editingTerm) Write(ctx context.Context, number int64, rows []flush.Row) 
 	return t.Term.Write(ctx, number, rows)
 }
 
-// The releases write the rows of a mirror as a Term has left them.
-func TestTermEditsRows(t *testing.T) {
+// Released versions write a mirror's rows as a custom Term has left them, and programs may rely on that.
+func TestWrappingTermCanEditRows(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		edit            func(*flush.Row)
 		players, events string
 	}{
-		"nothing":     {func(*flush.Row) {}, "1 Amy -", "1-0"},
-		"no children": {func(r *flush.Row) { r.Children = nil }, "1 Amy -", ""},
-		"no values":   {func(r *flush.Row) { r.Values = nil }, "1 Ann -", "1-0"},
-		"no deletes":  {func(r *flush.Row) { r.Delete = false }, "1 Amy -;2 Bob -", "1-0"},
-		"tombstones":  {func(r *flush.Row) { r.Delete = r.Mapping.Table == "player" }, "", "1-0"},
-		"more children": {func(r *flush.Row) {
+		"nothing":     {edit: func(*flush.Row) {}, players: "1 Amy -", events: "1-0"},
+		"no children": {edit: func(r *flush.Row) { r.Children = nil }, players: "1 Amy -"},
+		"no values":   {edit: func(r *flush.Row) { r.Values = nil }, players: "1 Ann -", events: "1-0"},
+		"no deletes":  {edit: func(r *flush.Row) { r.Delete = false }, players: "1 Amy -;2 Bob -", events: "1-0"},
+		"tombstones":  {edit: func(r *flush.Row) { r.Delete = r.Mapping.Table == "player" }, events: "1-0"},
+		"more children": {players: "1 Amy -", events: "1-0;copy", edit: func(r *flush.Row) {
 			if r.Children != nil {
 				r.Children = append(r.Children, []any{"copy", "x"})
 			}
-		}, "1 Amy -", "1-0;copy"},
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), events())
@@ -60,11 +60,13 @@ func TestTermEditsRows(t *testing.T) {
 			env.SetMarked("player:1", "name", "Amy")
 			env.DeleteMarked("player:2")
 			env.DoMarked("events:1", "XADD", "1-0", "text", "hello")
-			e, err := flush.New(env.Conn, editingSink{env.Sink, c.edit}, env.Config)
+
+			e, err := flush.New(env.Conn, editingSink{env.Sink, tt.edit}, env.Config)
 			env.RequireNoError(err)
 			env.RunPassWith(env.Begin(e))
-			env.AssertRows(flushtest.SelectPlayers, c.players)
-			env.AssertRows("SELECT entry FROM event ORDER BY entry", c.events)
+
+			env.AssertRows(flushtest.SelectPlayers, tt.players)
+			env.AssertRows("SELECT entry FROM event ORDER BY entry", tt.events)
 			env.AssertDirtyAndParked(0, 0)
 		})
 	}

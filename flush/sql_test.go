@@ -4,15 +4,14 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // SQL.Class converts the classes by their numbers.
 func TestClassesHaveTheNumbersOfTheDialects(t *testing.T) {
-	for public, own := range map[Class]dialect.Class{
-		Transient: dialect.Transient, BadRow: dialect.BadRow, BadReference: dialect.BadReference, BadSchema: dialect.BadSchema, Unclear: dialect.Unclear,
-	} {
-		if Class(own) != public {
-			t.Errorf("the class %d of package dialect would become %d", own, public)
-		}
-	}
+	assert.Equal(t, Class(dialect.Transient), Transient)
+	assert.Equal(t, Class(dialect.BadRow), BadRow)
+	assert.Equal(t, Class(dialect.BadReference), BadReference)
+	assert.Equal(t, Class(dialect.BadSchema), BadSchema)
+	assert.Equal(t, Class(dialect.Unclear), Unclear)
 }

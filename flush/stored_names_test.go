@@ -10,7 +10,11 @@ import (
 func TestStoredNamesAreStable(t *testing.T) {
 	const base = "lockkeeper:flush:{views}:"
 	keys := KeysOf("", "views").forLedger()
-	mapping := Mapping{Keys: "post:{id}", Table: "post", Take: true, Key: []Column{{Name: "id", Type: Int64}}, Columns: []Column{{Name: "views", Type: Int64}}}
+	mapping := Mapping{
+		Keys: "post:{id}", Table: "post", Take: true,
+		Key: []Column{{Name: "id", Type: Int64}}, Columns: []Column{{Name: "views", Type: Int64}},
+	}
+
 	for want, got := range map[string]string{
 		base + "dirty":        keys.Dirty,
 		base + "versions":     keys.Versions,

@@ -21,38 +21,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-// workerRights returns the rights that a worker needs besides those of a lock client, as listed in
+// workerPermissions returns the permissions that a worker needs besides those of a lock client, as listed in
 // docs/operations/redis-acl.md.
-func workerRights(t *testing.T) []string {
+func workerPermissions(t *testing.T) []string {
 	t.Helper()
 	text, err := os.ReadFile("../docs/operations/redis-acl.md")
 	require.NoError(t, err)
 	rule := regexp.MustCompile(`(?m)^ACL SETUSER locks (~player:.*)$`).FindSubmatch(text)
-	if rule == nil {
-		t.Fatal("docs/operations/redis-acl.md does not say what a worker needs")
-	}
+	require.NotEqual(t, len(rule), 0, "docs/operations/redis-acl.md must list a worker's permissions")
 	return strings.Fields(string(rule[1]))
 }
 
-// lockRights are the rights among them that every lock client has.
-var lockRights = strings.Fields("~lockkeeper:* +eval +evalsha +time +get +set +exists +zadd +zrem +zrange +zcard +hset +hget +hdel +hello +ping")
+// lockPermissions are the permissions that a worker shares with every lock client.
+var lockPermissions = strings.Fields(
+	"~lockkeeper:* +eval +evalsha +time +get +set +exists +zadd +zrem +zrange +zcard +hset +hget +hdel +hello +ping")
 
-// TestWorkerRights: the documented rights of a worker are enough.
-func TestWorkerRights(t *testing.T) {
+func TestDocumentedWorkerPermissionsSuffice(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
-	assert.NoError(t, useAs(env, slices.Concat(lockRights, workerRights(t))))
+	assert.NoError(t, runWithPermissions(env, slices.Concat(lockPermissions, workerPermissions(t))))
 }
 
-// useAs does everything that workers and operators do, as a user with these rights.
-func useAs(env *flushtest.Env, rights []string) error {
+// runWithPermissions does everything that workers and operators do, as a user with these permissions.
+func runWithPermissions(env *flushtest.Env, permissions []string) error {
 	env.T.Helper()
 	env.Do("FLUSHALL")
 	_, err := env.DB.ExecContext(env.T.Context(), "DELETE FROM lockkeeper_fence")
 	require.NoError(env.T, err)
+
 	setUser := []any{"ACL", "SETUSER", "worker", "reset", "on", ">pw", "-@all"}
-	for _, right := range rights {
-		setUser = append(setUser, right)
+	for _, permission := range permissions {
+		setUser = append(setUser, permission)
 	}
 	env.Do(setUser...)
 	options := *env.Redis.(*redis.Client).Options()
@@ -71,29 +70,32 @@ func useAs(env *flushtest.Env, rights []string) error {
 		_, err := env.Producer.Do(env.T.Context(), "player:"+change[0], change[1], change[2:]...)
 		require.NoError(env.T, err)
 	}
-	return useEngine(env, env.NewEngine(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, nil))
+
+	return exerciseEngine(env, env.NewEngine(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, nil))
 }
 
-func useEngine(env *flushtest.Env, e *flush.Engine) error {
+func exerciseEngine(env *flushtest.Env, e *flush.Engine) error {
 	ctx := env.T.Context()
 	s, err := e.Begin(ctx, storetest.NewHolder(1))
 	if err != nil {
 		return err
 	}
+
 	stats, err := s.Pass(ctx)
 	if err == nil && (stats.Upserts != 6 || stats.Parked != 1) {
-		err = fmt.Errorf("the pass did %+v", stats)
+		err = fmt.Errorf("got %+v, want 6 upserts and 1 parked key", stats)
 	}
+
 	errs := []error{err}
 	for _, m := range flushtest.PlayerKeysOfEachType() {
 		_, err := e.Scan(ctx, m.Table)
 		errs = append(errs, err)
 	}
-	return errors.Join(append(errs, operate(env, ctx, e, s)...)...)
+	return errors.Join(append(errs, runOperatorCommands(env, ctx, e, s)...)...)
 }
 
-// operate calls the methods for operators.
-func operate(env *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Session) []error {
+// runOperatorCommands calls the methods for operators.
+func runOperatorCommands(env *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Session) []error {
 	errs := []error{e.Pause(ctx, flush.Pause{Table: "player_set", Reason: "test"})}
 	_, err := env.Producer.Do(ctx, "player:3:set", "SADD", "b")
 	errs = append(errs, err)
@@ -101,6 +103,7 @@ func operate(env *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.
 	errs = append(errs, err, e.Resume(ctx, "player_set"))
 	_, err = s.Pass(ctx) // brings the mark back
 	errs = append(errs, err)
+
 	_, err = e.Resync(ctx, "", nil)
 	errs = append(errs, err)
 	_, err = e.Status(ctx)
@@ -109,9 +112,10 @@ func operate(env *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.
 	errs = append(errs, err)
 	_, err = e.Verify(ctx, env.Sink, flush.VerifyOptions{})
 	errs = append(errs, err)
+
 	list, err := e.GetParked(ctx, "player:7:set")
 	if err == nil && len(list) != 1 {
-		err = fmt.Errorf("%d keys are parked", len(list))
+		err = fmt.Errorf("got %d parked keys, want 1", len(list))
 	}
 	errs = append(errs, err, e.EachParked(ctx, func(flush.Parked) bool { return true }))
 	_, err = e.RetryParked(ctx, list...)
@@ -120,15 +124,16 @@ func operate(env *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.
 	return append(errs, err)
 }
 
-// TestEachWorkerRightIsNeeded: none of the documented rights can be left out.
-func TestEachWorkerRightIsNeeded(t *testing.T) {
+func TestEachWorkerPermissionIsNeeded(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
-	for _, right := range workerRights(t) {
-		rest := slices.DeleteFunc(slices.Concat(lockRights, workerRights(t)), func(r string) bool { return r == right })
-		err := useAs(env, rest)
+	for _, permission := range workerPermissions(t) {
+		all := slices.Concat(lockPermissions, workerPermissions(t))
+		rest := slices.DeleteFunc(all, func(p string) bool { return p == permission })
+
+		err := runWithPermissions(env, rest)
 		if err == nil || !script.Denied(err.Error()) && !strings.Contains(err.Error(), "could not be read") {
-			t.Errorf("without %s: %v; want a refusal", right, err)
+			t.Errorf("without %s: got %v, want a permission error", permission, err)
 		}
 	}
 }
