@@ -2,11 +2,12 @@ package dialect_test
 
 import (
 	"database/sql"
-	"fmt"
 	"math"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -17,10 +18,12 @@ func TestDefaultsReadTheLocalClock(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
 		database := storetest.NewDatabase(t, "PostgreSQL")
 		q := database.Open(t)
-		storetest.Exec(t, q, "ALTER DATABASE "+storetest.QueryValue[string](t, q, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'")
+		name := storetest.QueryValue[string](t, q, "SELECT current_database()")
+		storetest.Exec(t, q, "ALTER DATABASE "+name+" SET TimeZone = 'Asia/Tokyo'")
 		readsLocalClock(openApp(t, database))
 	})
-	for kind, server := range map[sqlfence.Dialect]sqltest.Kind{sqlfence.MariaDB: sqltest.MariaDB, sqlfence.MySQL: sqltest.MySQL} {
+
+	for kind, server := range mysqlServers {
 		t.Run(kind.String(), func(t *testing.T) {
 			testcost.Long(t, "the tests that need a server of their own")
 			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
@@ -35,138 +38,171 @@ func readsLocalClock(a *app) {
 	zoned := a.choose("", "timestamptz", "TIMESTAMP NULL")
 	seconds := a.choose("", "extract(epoch FROM zoned)::bigint", "UNIX_TIMESTAMP(zoned)")
 	isLocal := func(column string) string {
-		return "CASE WHEN " + column + " > " + a.choose("", "now() AT TIME ZONE 'UTC'", "UTC_TIMESTAMP()") + " + INTERVAL '8' HOUR THEN 'local' END"
+		utcNow := a.choose("", "now() AT TIME ZONE 'UTC'", "UTC_TIMESTAMP()")
+		return "CASE WHEN " + column + " > " + utcNow + " + INTERVAL '8' HOUR THEN 'local' END"
 	}
-	a.create("k INT UNIQUE, n INT, plain @time, zoned "+zoned+", made @time DEFAULT now(), fired @time, changed @time"+a.choose("", "", " ON UPDATE now()"),
-		a.choose("", "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.changed := now(); NEW.fired := now(); RETURN NEW; END $$", ""),
-		"CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW "+a.choose("", "EXECUTE FUNCTION f()", "SET NEW.fired = now()"))
+	onUpdate := a.choose("", "", " ON UPDATE now()")
+	function := a.choose("", "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS "+
+		"$$ BEGIN NEW.changed := now(); NEW.fired := now(); RETURN NEW; END $$", "")
+	action := a.choose("", "EXECUTE FUNCTION f()", "SET NEW.fired = now()")
+	a.create("k INT UNIQUE, n INT, plain @time, zoned "+zoned+", made @time DEFAULT now(), fired @time, changed @time"+onUpdate,
+		function, "CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW "+action)
+
 	const early, late = " 2026-01-01T00:00:00Z", " 2026-01-01T01:00:00Z"
-	a.use(dialect.Insert, 0, "k int64")
+	a.mapAndProbe(dialect.Insert, 0, "k int64")
 	a.apply("1")
-	a.use(dialect.Update, 1, "k int64", "n int64 add")
+	a.mapAndProbe(dialect.Update, 1, "k int64", "n int64 add")
 	a.apply("1 1")
-	a.use(upsert, 1, "k int64", "plain timestamp max", "zoned timestamp max")
+	a.mapAndProbe(upsert, 1, "k int64", "plain timestamp max", "zoned timestamp max")
 	for _, at := range []string{early, late, early} {
 		a.apply("2" + at + at)
 	}
-	a.use(dialect.Update, 2, "plain timestamp", "zoned timestamp", "n int64 add")
+	a.mapAndProbe(dialect.Update, 2, "plain timestamp", "zoned timestamp", "n int64 add")
 	a.apply(late+late+" 5;"+early+early+" 1", 1)
 	a.table = table(a.t, "t", 1, 1, "k int64", "zoned timestamp")
 	a.mirror("3" + early)
 	a.mirror("3" + late)
-	a.want("k, n, plain, "+seconds, "1 1 - -;2 5"+late+" 1767229200;3 - - 1767229200")
+
+	a.assertRows("k, n, plain, "+seconds, "1 1 - -;2 5"+late+" 1767229200;3 - - 1767229200")
 	for _, column := range []string{"made", "changed", "fired"} {
-		a.want(isLocal(column), "local;local;local")
-	}
-	for _, typ := range []string{"date", "text"} { // the database converts these
-		a.use(dialect.Update, 1, "k int64", "zoned "+typ)
-		a.apply("1 2026-01-01")
-		a.want("min("+seconds+")", "1767225600")
+		a.assertRows(isLocal(column), "local;local;local")
 	}
 
-	a.exec("CREATE TABLE m (k INT PRIMARY KEY, zoned " + zoned + ", made " + a.choose("", "timestamp", "DATETIME") + " DEFAULT now(), lockkeeper_version BIGINT)")
-	a.use(dialect.Update, 1, "k int64", "n int64 add")
-	check(a.t, a.transact(func(tx *sql.Tx) error {
-		_, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.WriteSet{Rows: a.parse("1 1")}, 7, dialect.Locking{})
-		check(a.t, err)
+	for _, typ := range []string{"date", "text"} { // the database converts these
+		a.mapAndProbe(dialect.Update, 1, "k int64", "zoned "+typ)
+		a.apply("1 2026-01-01")
+		a.assertRows("min("+seconds+")", "1767225600")
+	}
+
+	made := a.choose("", "timestamp", "DATETIME") + " DEFAULT now()"
+	a.exec("CREATE TABLE m (k INT PRIMARY KEY, zoned " + zoned + ", made " + made + ", lockkeeper_version BIGINT)")
+	a.mapAndProbe(dialect.Update, 1, "k int64", "n int64 add")
+	require.NoError(a.t, a.transact(func(tx *sql.Tx) error {
+		_, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.WriteSet{Rows: a.parse("1 1")}, appVersion, dialect.Locking{})
+		require.NoError(a.t, err)
 		a.table = table(a.t, "m", 1, 1, "k int64", "zoned timestamp")
-		return setRows(a.t.Context(), a.db, tx, a.table, a.parse("1"+early), nil, 7)
+		return setRows(a.t.Context(), a.db, tx, a.table, a.parse("1"+early), nil, appVersion)
 	}))
-	same(a.t, "a mirror with versions", storetest.QueryValue[string](a.t, a.admin, "SELECT concat("+seconds+", coalesce("+isLocal("made")+", ' UTC')) FROM m"), "1767225600 UTC")
+	query := "SELECT concat(" + seconds + ", coalesce(" + isLocal("made") + ", ' UTC')) FROM m"
+	assertIdentical(a.t, storetest.QueryValue[string](a.t, a.admin, query), "1767225600 UTC", "a mirror with versions")
 }
 
 func (a *app) mirror(text string) {
 	a.t.Helper()
-	check(a.t, a.transact(func(tx *sql.Tx) error { return setRows(a.t.Context(), a.db, tx, a.table, a.parse(text), nil, 7) }))
+	require.NoError(a.t, a.transact(func(tx *sql.Tx) error {
+		return setRows(a.t.Context(), a.db, tx, a.table, a.parse(text), nil, appVersion)
+	}))
 }
 
-// wantKeys walks through the keys of the table one by one.
-func (a *app) wantKeys(text string) {
+// assertKeys pages through the table's primary keys, one per page.
+func (a *app) assertKeys(text string) {
 	a.t.Helper()
 	var after []any
 	for _, want := range append(a.parse(text), nil) {
-		keys, err := a.db.Keys(a.t.Context(), a.q, a.table, after, 1)
-		check(a.t, err)
+		keys, err := a.db.Keys(a.t.Context(), a.pool, a.table, after, 1)
+		require.NoError(a.t, err)
 		after = append(keys, nil)[0]
-		same(a.t, "the next key", after, want)
+		assertIdentical(a.t, after, want, "the next key")
 	}
 }
 
-// leavesOutDashes has the column of Django's UUIDField for a database without a type for UUIDs.
-func leavesOutDashes(a *app) {
+// omitsUUIDDashes uses the column that Django's UUIDField creates in databases without a UUID type.
+func omitsUUIDDashes(a *app) {
 	if a.Kind == sqlfence.Postgres {
 		a.create("k varchar(32) PRIMARY KEY, n INT")
-		a.wantText(a.db.Probe(a.t.Context(), a.q, table(a.t, "t", 1, 1, "k uuid", "n int64")), "text")
+		a.assertContains(a.db.Probe(a.t.Context(), a.pool, table(a.t, "t", 1, 1, "k uuid", "n int64")), "text")
 		return
 	}
-	const one, two, dashed = "0123456789abcdef0123456789abcdef", "1123456789abcdef0123456789abcdef", "01234567-89ab-cdef-0123-456789abcdef"
-	a.create("k char(32) PRIMARY KEY, n INT CHECK (n < 9), other varchar(32)", "INSERT INTO t VALUES ('"+one+"', 1, NULL)")
-	a.use(dialect.Update, 1, "k uuid", "n int64 add")
+
+	const one, two = "0123456789abcdef0123456789abcdef", "1123456789abcdef0123456789abcdef"
+	const dashed = "01234567-89ab-cdef-0123-456789abcdef"
+	a.create("k char(32) PRIMARY KEY, n INT CHECK (n < 9), other varchar(32)",
+		"INSERT INTO t VALUES ('"+one+"', 1, NULL)")
+
+	a.mapAndProbe(dialect.Update, 1, "k uuid", "n int64 add")
 	a.apply(dashed+" 1;"+two+" 1", 1)
-	a.use(upsert, 1, "k uuid", "n int64 add", "other uuid")
+	a.mapAndProbe(upsert, 1, "k uuid", "n int64 add", "other uuid")
 	a.apply(dashed + " 1 -;" + two + " 1 " + dashed)
-	a.want("*", one+" 3 -;"+two+" 1 "+one)
-	a.wantKeys(one + ";" + two)
+	a.assertRows("*", one+" 3 -;"+two+" 1 "+one)
+	a.assertKeys(one + ";" + two)
+
 	a.table = table(a.t, "t", 1, 1, "k uuid", "n int64")
 	a.mirror(dashed + " 4")
-	check(a.t, a.transact(func(tx *sql.Tx) error { return removeRows(a.t.Context(), a.db, tx, a.table, a.parse(two), 0) }))
-	a.want("k, n", one+" 4")
-	read, err := a.db.Read(a.t.Context(), a.q, a.table, a.parse(one), math.MaxInt)
-	check(a.t, err)
-	same(a.t, "read", read, a.parse(one+" 4"))
+	require.NoError(a.t, a.transact(func(tx *sql.Tx) error {
+		return removeRows(a.t.Context(), a.db, tx, a.table, a.parse(two), 0)
+	}))
+	a.assertRows("k, n", one+" 4")
+
+	read, err := a.db.Read(a.t.Context(), a.pool, a.table, a.parse(one), math.MaxInt)
+	require.NoError(a.t, err)
+	assertIdentical(a.t, read, a.parse(one+" 4"), "read")
+
 	if a.Kind == sqlfence.SQLite { // a mirror with versions keeps its dashes, and a counter finds its rows
 		a.create("k char(32) PRIMARY KEY, n INT, lockkeeper_version INT")
 		a.table = table(a.t, "t", 1, 1, "k uuid", "n int64")
 		a.mirror(one + " 1")
-		a.use(upsert, 1, "k uuid", "n int64 add")
+		a.mapAndProbe(upsert, 1, "k uuid", "n int64 add")
 		a.apply(one + " 1")
-		a.want("k, n", dashed+" 2")
+		a.assertRows("k, n", dashed+" 2")
 	}
 }
 
-func spellsTimesAsSQLite(a *app) {
+func usesSQLiteTimeFormat(a *app) {
 	if a.Kind != sqlfence.SQLite {
 		return
 	}
-	a.create("k INT PRIMARY KEY, at DATETIME(6), lockkeeper_version INT", "INSERT INTO t VALUES (1, '2026-01-01 05:00:00', 0), (3, '2026-01-01 08:00:00.000000', 0)")
-	a.use(upsert, 1, "k int64", "at timestamp max")
+
+	a.create("k INT PRIMARY KEY, at DATETIME(6), lockkeeper_version INT",
+		"INSERT INTO t VALUES (1, '2026-01-01 05:00:00', 0), (3, '2026-01-01 08:00:00.000000', 0)")
+	a.mapAndProbe(upsert, 1, "k int64", "at timestamp max")
 	a.apply("1 2026-01-01T06:00:00Z;2 2026-01-01T07:00:00.5Z")
-	same(a.t, "losses", fmt.Sprint(a.db.Losses(a.t.Context(), a.q, a.table)), "[] <nil>")
+	losses, err := a.db.Losses(a.t.Context(), a.pool, a.table)
+	assert.NoError(a.t, err)
+	assert.Len(a.t, losses, 0)
+
 	a.table = table(a.t, "t", 1, 1, "k int64", "at timestamp")
 	a.mirror("4 2026-01-01T09:00:00Z")
-	a.want("quote(at)", "'2026-01-01 06:00:00';'2026-01-01 07:00:00.500000';'2026-01-01 08:00:00.000000';'2026-01-01T09:00:00.000000Z'")
+	a.assertRows("quote(at)",
+		"'2026-01-01 06:00:00';'2026-01-01 07:00:00.500000';'2026-01-01 08:00:00.000000';'2026-01-01T09:00:00.000000Z'")
+
 	const times = "2026-01-01T06:00:00Z;2026-01-01T07:00:00.5Z;2026-01-01T08:00:00Z;2026-01-01T09:00:00Z"
-	a.use(dialect.Insert, 1, "at timestamp")
+	a.mapAndProbe(dialect.Insert, 1, "at timestamp")
 	a.apply(times)
-	a.wantKeys(times)
-	a.want("count(*)", "4")
+	a.assertKeys(times)
+	a.assertRows("count(*)", "4")
 }
 
 func keepsFirstValue(a *app) {
 	a.create("k INT PRIMARY KEY, n INT, made @time NOT NULL, s VARCHAR(9), j "+a.choose("TEXT", "jsonb", "JSON"),
 		"INSERT INTO t VALUES (1, 1, '2020-01-01 01:00:00', 'word', NULL)")
-	for write, advice := range map[dialect.Write]string{upsert: "{type: timestamp, default: now, merge: first}", dialect.Insert: "default: now}, or compute it with sql"} {
+	for write, advice := range map[dialect.Write]string{
+		upsert:         "{type: timestamp, default: now, merge: first}",
+		dialect.Insert: "default: now}, or compute it with sql",
+	} {
 		a.mapTable(write, 1, "k int64", "n int64")
-		a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), advice)
+		a.assertContains(a.db.Probe(a.t.Context(), a.pool, a.table), advice)
 	}
-	a.use(upsert, 1, "k int64", "n int64 add", "made timestamp first", "s int64 first", "j json first")
+
+	a.mapAndProbe(upsert, 1, "k int64", "n int64 add", "made timestamp first", "s int64 first", "j json first")
 	a.apply("1 1 2026-01-01T01:00:00Z 1 [1];2 1 2026-01-01T02:00:00Z _ _;2 1 2026-01-01T03:00:00Z _ [3]")
+
 	const later = "1 0 2026-01-01T04:00:00Z 4 [4];2 1 2026-01-01T05:00:00Z 5 [5]"
-	stored, err := a.db.LookUp(a.t.Context(), a.q, a.table, a.parse(later), math.MaxInt)
-	check(a.t, err)
+	stored, err := a.db.LookUp(a.t.Context(), a.pool, a.table, a.parse(later), math.MaxInt)
+	require.NoError(a.t, err)
 	for n, want := range [][]int{nil, {1, 3}} {
 		after, err := a.table.Predict(stored[n], a.parse(later)[n])
-		check(a.t, err)
+		require.NoError(a.t, err)
 		var changed []int
 		for i := range stored[n] {
 			if !dialect.IsSameRow(stored[n][i:i+1], after[i:i+1]) {
 				changed = append(changed, i)
 			}
 		}
-		same(a.t, "predicted changes", changed, want)
+		assertIdentical(a.t, changed, want, "predicted changes")
 	}
+
 	a.apply(later)
-	a.use(dialect.Update, 1, "k int64", "s text first")
+	a.mapAndProbe(dialect.Update, 1, "k int64", "s text first")
 	a.apply("1 x;3 x", 1)
-	a.want("*", "1 2 2020-01-01T01:00:00Z word [1];2 3 2026-01-01T02:00:00Z 5 [3]")
+	a.assertRows("*", "1 2 2020-01-01T01:00:00Z word [1];2 3 2026-01-01T02:00:00Z 5 [3]")
 }

@@ -31,10 +31,12 @@ func TestLossesCachesOnlyACompletePlan(t *testing.T) {
 	db, err := New(sqlfence.SQLite)
 	require.NoError(t, err)
 	text := value.Type{Kind: value.Text}
-	mirror := &Table{Name: "t", ParentWidth: 1, Key: []Column{{Name: "id", Type: text}}, Columns: []Column{{Name: "v", Type: text}}}
+	key := []Column{{Name: "id", Type: text}}
+	mirror := &Table{Name: "t", ParentWidth: 1, Key: key, Columns: []Column{{Name: "v", Type: text}}}
 	observed := observedPool{pool, func() {
 		assert.False(t, db.plans[mirror].exists(), "the plan was cached while the catalog was still being read")
 	}}
+
 	_, err = db.Losses(t.Context(), observed, mirror)
 	require.NoError(t, err)
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-func TestOmittedColumnIsToldFromANullValue(t *testing.T) {
+func TestOmittedColumnIsDistinguishedFromNull(t *testing.T) {
 	storetest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, place storetest.Database) {
 		db := openLive(t, place)
 		db.exec("CREATE TABLE t (v text, kind text NOT NULL)", "INSERT INTO t VALUES ('a', 'b')",
 			`CREATE TABLE "Odd t" (v text, "Odd kind" text NOT NULL)`,
 			"CREATE TABLE computed (v text, kind text NOT NULL GENERATED ALWAYS AS (v) STORED)")
-		if db.isOneOf("p") {
+		if db.isOneOf(onPostgres) {
 			db.exec("CREATE TABLE parted (LIKE t) PARTITION BY LIST (v)", "CREATE TABLE part PARTITION OF parted DEFAULT",
 				"CREATE TABLE filled (LIKE t)",
 				"CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.kind = NEW.v; RETURN NEW; END'",
@@ -24,32 +24,38 @@ func TestOmittedColumnIsToldFromANullValue(t *testing.T) {
 		}
 
 		for _, c := range []struct {
-			on, text  string
+			on        dialectSet
+			text      string
 			isOmitted bool
 		}{
-			{"ps", "INSERT INTO T AS x (V) SELECT :s", true},
-			{"ps", `INSERT INTO "Odd t" (v) VALUES (:s)`, true},
-			{"p", "INSERT INTO public.t VALUES (coalesce(:s, ''))", true},
-			{"p", "INSERT INTO parted (v) VALUES (:s)", true},
-			{"p", "WITH added AS (INSERT INTO t (v) VALUES (:s)) SELECT kind FROM t", true},
+			{on: onPostgres | onSQLite, text: "INSERT INTO T AS x (V) SELECT :s", isOmitted: true},
+			{on: onPostgres | onSQLite, text: `INSERT INTO "Odd t" (v) VALUES (:s)`, isOmitted: true},
+			{on: onPostgres, text: "INSERT INTO public.t VALUES (coalesce(:s, ''))", isOmitted: true},
+			{on: onPostgres, text: "INSERT INTO parted (v) VALUES (:s)", isOmitted: true},
+			{on: onPostgres, text: "WITH added AS (INSERT INTO t (v) VALUES (:s)) SELECT kind FROM t", isOmitted: true},
 
-			{"ps", "INSERT INTO t (v, KIND) VALUES (:s, :none)", false},
-			{"ps", "INSERT INTO t VALUES ((:s), (:none))", false},
-			{"ps", "INSERT INTO t SELECT :s, :none", false},
-			{"ps", "INSERT INTO computed (v) VALUES (:none)", false},
-			{"ps", "UPDATE t SET kind = :none", false},
-			{"p", "INSERT INTO t (SELECT :s, :none)", false},
-			{"p", "INSERT INTO filled (v) VALUES (:none)", false},
+			{on: onPostgres | onSQLite, text: "INSERT INTO t (v, KIND) VALUES (:s, :none)"},
+			{on: onPostgres | onSQLite, text: "INSERT INTO t VALUES ((:s), (:none))"},
+			{on: onPostgres | onSQLite, text: "INSERT INTO t SELECT :s, :none"},
+			{on: onPostgres | onSQLite, text: "INSERT INTO computed (v) VALUES (:none)"},
+			{on: onPostgres | onSQLite, text: "UPDATE t SET kind = :none"},
+			{on: onPostgres, text: "INSERT INTO t (SELECT :s, :none)"},
+			{on: onPostgres, text: "INSERT INTO filled (v) VALUES (:none)"},
 		} {
 			if !db.isOneOf(c.on) {
 				continue
 			}
-			statements, err := db.probeStatements(c.text)
-			db.must(err)
-			rejection := db.runStatements(make([][]any, 1), c.text)
-			db.expectRefusal(rejection, dialect.BadRow, "kind")
-			err = statements.CheckOmittedColumn(t.Context(), db.pool, rejection)
-			assert.Equal(t, err != nil, c.isOmitted, c.text, err)
+			t.Run(c.text, func(t *testing.T) {
+				db := db.withT(t)
+				statements, err := db.probeStatements(c.text)
+				db.requireNoError(err)
+
+				rejection := db.runStatements(make([][]any, 1), c.text)
+				db.assertRejected(rejection, dialect.BadRow, "kind")
+
+				err = statements.CheckOmittedColumn(t.Context(), db.pool, rejection)
+				assert.Equal(t, err != nil, c.isOmitted, err)
+			})
 		}
 	})
 }

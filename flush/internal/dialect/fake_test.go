@@ -17,29 +17,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A fake is a database that notes its statements, and returns prepared answers.
+// A fake is a SQL driver that records statements and returns canned rows.
 type fake struct {
 	log    []call
-	answer func(text string, args []any) [][]any // for queries; nil: no rows
-	found  [][]any                               // the columns in the catalog; requests for them are not noted
-	fail   error                                 // of each statement
+	answer func(text string, args []any) [][]any // returns the rows of a query; may be nil
+	found  [][]any                               // the catalog's columns; catalog queries aren't recorded
+	fail   error                                 // returned by every statement
 }
 
-// allWritten is a count of rows that gives no reason to read them back.
+// readLimit is a size limit for Read, in bytes, that no test reaches.
+const readLimit = 1 << 20
+
+// allWritten is a row count so high that the dialect never suspects a skipped row.
 const allWritten = driver.RowsAffected(1 << 20)
 
 type call struct {
-	how  string // "exec", "prepare", "run" for a prepared statement, "close", "query"
+	kind string // "exec", "prepare", "run" for a prepared statement, "close", "query"
 	text string
 	args []any
 }
 
-func (f *fake) note(how, text string, named []driver.NamedValue) []any {
+func (f *fake) record(kind, text string, named []driver.NamedValue) []any {
 	args := make([]any, len(named))
 	for i, v := range named {
 		args[i] = v.Value
 	}
-	f.log = append(f.log, call{how, text, args})
+	f.log = append(f.log, call{kind, text, args})
 	return args
 }
 
@@ -54,7 +57,7 @@ func (f *fake) Rollback() error                              { return nil }
 func (f *fake) CheckNamedValue(*driver.NamedValue) error { return nil }
 
 func (f *fake) Prepare(text string) (driver.Stmt, error) {
-	f.note("prepare", text, nil)
+	f.record("prepare", text, nil)
 	return &fakeStatement{f, text}, nil
 }
 
@@ -62,7 +65,7 @@ func (f *fake) ExecContext(_ context.Context, text string, args []driver.NamedVa
 	if strings.Contains(text, "set_config") {
 		return driver.RowsAffected(1), nil
 	}
-	f.note("exec", text, args)
+	f.record("exec", text, args)
 	return allWritten, f.fail
 }
 
@@ -70,7 +73,8 @@ func (f *fake) QueryContext(_ context.Context, text string, named []driver.Named
 	if strings.Contains(text, " AS trait") || strings.Contains(text, "@@sql_mode") {
 		return &fakeRows{}, f.fail
 	}
-	if slices.ContainsFunc([]string{"pg_attribute a JOIN pg_class", "information_schema.COLUMNS", "pragma_table_xinfo"}, func(s string) bool { return strings.Contains(text, s) }) {
+	catalogQueries := []string{"pg_attribute a JOIN pg_class", "information_schema.COLUMNS", "pragma_table_xinfo"}
+	if slices.ContainsFunc(catalogQueries, func(s string) bool { return strings.Contains(text, s) }) {
 		if f.fail != nil {
 			return nil, f.fail
 		}
@@ -80,7 +84,8 @@ func (f *fake) QueryContext(_ context.Context, text string, named []driver.Named
 		}
 		return columns, nil
 	}
-	args := f.note("query", text, named)
+
+	args := f.record("query", text, named)
 	if f.fail != nil {
 		return nil, f.fail
 	}
@@ -96,12 +101,12 @@ type fakeStatement struct {
 	text string
 }
 
-func (s *fakeStatement) Close() error                               { s.fake.note("close", s.text, nil); return nil }
+func (s *fakeStatement) Close() error                               { s.fake.record("close", s.text, nil); return nil }
 func (s *fakeStatement) NumInput() int                              { return -1 }
 func (s *fakeStatement) Exec([]driver.Value) (driver.Result, error) { panic("not called") }
 func (s *fakeStatement) Query([]driver.Value) (driver.Rows, error)  { panic("not called") }
 func (s *fakeStatement) ExecContext(_ context.Context, args []driver.NamedValue) (driver.Result, error) {
-	s.fake.note("run", s.text, args)
+	s.fake.record("run", s.text, args)
 	return allWritten, s.fake.fail
 }
 
@@ -113,7 +118,9 @@ func (r *fakeRows) Columns() []string {
 	}
 	return make([]string, len(r.rows[0]))
 }
+
 func (r *fakeRows) Close() error { return nil }
+
 func (r *fakeRows) Next(into []driver.Value) error {
 	if len(r.rows) == 0 {
 		return io.EOF
@@ -125,58 +132,63 @@ func (r *fakeRows) Next(into []driver.Value) error {
 	return nil
 }
 
-// A rig is a dialect with a fake database.
-type rig struct {
+// A fakeDB is a dialect with a fake database.
+type fakeDB struct {
 	*fake
-	db *dialect.DB
-	q  *sql.DB
+	db   *dialect.DB
+	pool *sql.DB
 }
 
-func newRig(t *testing.T, d sqlfence.Dialect) *rig {
+func newFakeDB(t *testing.T, d sqlfence.Dialect) *fakeDB {
 	t.Helper()
 	db, err := dialect.New(d)
-	check(t, err)
+	require.NoError(t, err)
 	f := &fake{}
-	q := sql.OpenDB(f)
-	t.Cleanup(func() { check(t, q.Close()) })
-	return &rig{f, db, q}
+	pool := sql.OpenDB(f)
+	t.Cleanup(func() { require.NoError(t, pool.Close()) })
+	return &fakeDB{f, db, pool}
 }
 
 // inTx runs f in a transaction, and returns its statements.
-func (r *rig) inTx(t *testing.T, f func(tx *sql.Tx) error) ([]call, error) {
+func (r *fakeDB) inTx(t *testing.T, f func(tx *sql.Tx) error) ([]call, error) {
 	t.Helper()
 	r.log = nil
-	tx, err := r.q.Begin()
-	check(t, err)
+	tx, err := r.pool.Begin()
+	require.NoError(t, err)
 	err = f(tx)
-	said := r.log
-	check(t, tx.Rollback())
-	return said, err
+	calls := r.log
+	require.NoError(t, tx.Rollback())
+	return calls, err
 }
 
-var all = []sqlfence.Dialect{sqlfence.SQLite, sqlfence.Postgres, sqlfence.MySQL, sqlfence.MariaDB}
+var allDialects = []sqlfence.Dialect{sqlfence.SQLite, sqlfence.Postgres, sqlfence.MySQL, sqlfence.MariaDB}
 
-func check(t *testing.T, err error) {
+// assertErrorText checks that err contains want, or is nil if want is empty.
+func assertErrorText(t *testing.T, err error, want string) {
 	t.Helper()
-	require.NoError(t, err)
+	if want == "" {
+		assert.NoError(t, err)
+	} else {
+		assert.ErrorContains(t, err, want)
+	}
 }
 
 func column(t *testing.T, name, typ string) dialect.Column {
 	t.Helper()
 	name, required := strings.CutSuffix(name, "!")
 	parsed, err := value.Parse(typ)
-	check(t, err)
+	require.NoError(t, err)
 	return dialect.Column{Name: name, Type: parsed, NotNull: required}
 }
 
-// table makes a table from texts "name type". The first key columns are the key. A name with an exclamation
-// mark is NOT NULL.
-func table(t *testing.T, name string, key, parent int, columns ...string) *dialect.Table {
+// table builds a table from "name type" columns, of which the first keyWidth form the primary key. A name that ends
+// in "!" is NOT NULL.
+func table(t *testing.T, name string, keyWidth, parentWidth int, columns ...string) *dialect.Table {
 	t.Helper()
-	out := &dialect.Table{Name: name, ParentWidth: parent}
+	out := &dialect.Table{Name: name, ParentWidth: parentWidth}
 	for i, c := range columns {
 		name, typ, _ := strings.Cut(c, " ")
-		if i < key {
+		if i < keyWidth {
 			out.Key = append(out.Key, column(t, name, typ))
 		} else {
 			out.Columns = append(out.Columns, column(t, name, typ))
@@ -185,11 +197,10 @@ func table(t *testing.T, name string, key, parent int, columns ...string) *diale
 	return out
 }
 
-// same compares two values and their types, as texts.
-func same(t *testing.T, what string, got, want any) {
+// assertIdentical compares two values by their Go syntax.
+func assertIdentical(t *testing.T, got, want any, note string) {
 	t.Helper()
-	g, w := fmt.Sprintf("%#v", got), fmt.Sprintf("%#v", want)
-	assert.Equal(t, g, w, what)
+	assert.Equal(t, fmt.Sprintf("%#v", got), fmt.Sprintf("%#v", want), note)
 }
 
 func setRows(ctx context.Context, db *dialect.DB, tx *sql.Tx, t *dialect.Table, rows, replaced [][]any, version int64) error {

@@ -9,16 +9,18 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// parse reads an array like PostgreSQL; nil stands for NULL.
-func parse(t *testing.T, s string) []*string {
+// parseArray reads an array like PostgreSQL; nil stands for NULL.
+func parseArray(t *testing.T, s string) []*string {
 	t.Helper()
 	if len(s) < 2 || s[0] != '{' || s[len(s)-1] != '}' {
-		t.Fatalf("not an array: %s", s)
+		t.Fatalf("got %s, want an array in braces", s)
 	}
+
 	s = s[1 : len(s)-1]
 	var out []*string
 	for s != "" {
@@ -42,23 +44,20 @@ func parse(t *testing.T, s string) []*string {
 		case !quoted && text == "NULL":
 			out = append(out, nil)
 		case !quoted && strings.ContainsAny(text, `{}"\ `) || !quoted && text == "":
-			t.Fatalf("%q has to be in quotes", text)
+			t.Fatalf("got a bare %q, want it quoted", text)
 		default:
 			out = append(out, &text)
 		}
 		if s != "" {
-			if s[0] != ',' {
-				t.Fatalf("no comma before %q", s)
-			}
+			require.Equal(t, s[:1], ",", s)
 			s = s[1:]
 		}
 	}
 	return out
 }
 
-// Every text and all bytes come out of the array unchanged, so no value can end its
-// element.
-func TestArrays(t *testing.T) {
+// No value can break out of its array element.
+func TestArraysRoundTripHostileValues(t *testing.T) {
 	hostile := []string{`"`, `\`, `,`, `{`, `}`, "NULL", "null", " ", "", "'", `\x`, "\n", "é", "😀", `\"`, `","`, "x"}
 	columns := []Column{{Name: "t", Type: value.Type{Kind: value.Text}}, {Name: "b", Type: value.Type{Kind: value.Bytes}}}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -74,12 +73,13 @@ func TestArrays(t *testing.T) {
 				rows[i] = []any{nil, nil}
 			}
 		}
+
 		args, err := encodeArrays(columns, rows)
 		require.NoError(t, err)
-		texts, bytes := parse(t, args[0].(string)), parse(t, args[1].(string))
-		if len(texts) != len(rows) || len(bytes) != len(rows) {
-			t.Fatalf("%d and %d elements of %d rows: %s %s", len(texts), len(bytes), len(rows), args[0], args[1])
-		}
+
+		texts, bytes := parseArray(t, args[0].(string)), parseArray(t, args[1].(string))
+		require.Len(t, texts, len(rows), args[0])
+		require.Len(t, bytes, len(rows), args[1])
 		for i, row := range rows {
 			if row[0] == nil {
 				require.Equal(t, texts[i], nil)
@@ -93,32 +93,32 @@ func TestArrays(t *testing.T) {
 	}
 }
 
-// The number of cached plans and texts is limited.
-func TestKeptIsBounded(t *testing.T) {
+func TestPlanCacheIsBounded(t *testing.T) {
 	db, err := New(sqlfence.MySQL)
 	require.NoError(t, err)
+
 	for i := range 3 * maxPlans {
-		table := &Table{Name: fmt.Sprint("t", i), Key: []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}, ParentWidth: 1}
+		key := []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}
+		table := &Table{Name: fmt.Sprint("t", i), Key: key, ParentWidth: 1}
 		require.NotEqual(t, db.CreateTable(table), "", "no statement")
 		require.LessOrEqual(t, len(db.plans), maxPlans)
 	}
 }
 
-// To write values in PostgreSQL's notation costs a few allocations per column, and none per
-// row.
-func TestArraysAllocate(t *testing.T) {
-	columns := []Column{{Type: value.Type{Kind: value.Int64}}, {Type: value.Type{Kind: value.Text}}, {Type: value.Type{Kind: value.Bool}}}
+func TestArraysDoNotAllocatePerRow(t *testing.T) {
+	columns := []Column{
+		{Type: value.Type{Kind: value.Int64}}, {Type: value.Type{Kind: value.Text}}, {Type: value.Type{Kind: value.Bool}},
+	}
 	var rows [][]any
 	for i := range 500 {
 		rows = append(rows, []any{int64(i), "some text", true})
 	}
+
 	allocs := testing.AllocsPerRun(10, func() { _, _ = encodeArrays(columns, rows) })
-	if allocs > 40 {
-		t.Errorf("%v allocations for 500 rows", allocs)
-	}
+	assert.LessOrEqual(t, allocs, 40)
 }
 
-// String returns the name.
+// String makes failure messages readable.
 func (c Class) String() string {
 	names := map[Class]string{BadRow: "bad row", BadReference: "bad reference", BadSchema: "bad schema", Unclear: "unclear"}
 	return cmp.Or(names[c], "transient")

@@ -12,20 +12,23 @@ import (
 
 func TestUpdateOfManyIntegerKeysGivesEachRowItsValue(t *testing.T) {
 	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
-		db, whole := openLive(t, database), value.Type{Kind: value.Int64}
-		table := &dialect.Table{Name: "t", Key: []dialect.Column{{Name: "id", Type: whole}}, ParentWidth: 1, Write: dialect.Update, KeepsRows: true, IsTaken: true,
-			Columns: []dialect.Column{{Name: "total", Type: whole, Merge: value.Add}, {Name: "best", Type: whole, Merge: value.Max}}}
+		db := openLive(t, database)
+		table := counters(t, "t", "id int64")
+		table.Columns = append(table.Columns, dialect.Column{Name: "best", Type: value.Type{Kind: value.Int64}, Merge: value.Max})
 		insert := "INSERT INTO t (id) VALUES (-1000)"
 		var rows [][]any
 		for n := range int64(530) {
 			id := n*7%530 - 100 + (n%2)<<60 // floats can't tell the large ones apart
-			insert, rows = insert+fmt.Sprintf(", (%d)", id), append(rows, []any{id, id, -id})
+			insert += fmt.Sprintf(", (%d)", id)
+			rows = append(rows, []any{id, id, -id})
 		}
 		db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT DEFAULT 5, best BIGINT)", insert)
-		db.must(db.commit(func(tx *sql.Tx) error {
+
+		db.requireNoError(db.commit(func(tx *sql.Tx) error {
 			_, err := db.Apply(t.Context(), tx, table, dialect.WriteSet{Rows: rows}, 1, dialect.Locking{})
 			return err
 		}))
-		db.expect("SELECT count(*) FROM t WHERE total = id + 5 AND best = -id", "530")
+
+		db.assertQuery("SELECT count(*) FROM t WHERE total = id + 5 AND best = -id", "530")
 	})
 }

@@ -15,6 +15,5 @@ func TestNamesCannotContainSQLSyntax(t *testing.T) {
 }
 
 func TestEnumLabelsAreUnquoted(t *testing.T) {
-	got, want := parseLabels(`enum('it''s','a,b')`), []string{"it's", "a,b"}
-	assert.SliceEqual(t, got, want)
+	assert.SliceEqual(t, parseLabels(`enum('it''s','a,b')`), []string{"it's", "a,b"})
 }

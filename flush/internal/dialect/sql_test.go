@@ -12,15 +12,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-const everyType = `CREATE TABLE IF NOT EXISTS `
+const createPrefix = `CREATE TABLE IF NOT EXISTS `
 
-func TestCreateTable(t *testing.T) {
+func TestCreateTableMapsEveryType(t *testing.T) {
 	columns := []string{
-		"a text", "b bytes", "c int64", "d uint64", "e date", "f uuid",
-		"g text", "h! bytes", "i int64", "j uint64", "k decimal(12,2)", "l float64", "m! bool", "n timestamp(ms)", "o date", "p uuid", "q json",
+		"a text", "b bytes", "c int64", "d uint64", "e date", "f uuid", "g text", "h! bytes", "i int64",
+		"j uint64", "k decimal(12,2)", "l float64", "m! bool", "n timestamp(ms)", "o date", "p uuid",
+		"q json",
 	}
 	for d, want := range map[sqlfence.Dialect]string{
-		sqlfence.SQLite: everyType + `"all of them" (
+		sqlfence.SQLite: createPrefix + `"all of them" (
   "a" TEXT NOT NULL CHECK ("a" < x''),
   "b" BLOB NOT NULL CHECK ("b" >= x''),
   "c" INTEGER NOT NULL CHECK ("c" = "c" | 0),
@@ -42,7 +43,7 @@ func TestCreateTable(t *testing.T) {
   PRIMARY KEY ("a", "b", "c", "d", "e", "f")
 );
 `,
-		sqlfence.Postgres: everyType + `"all of them" (
+		sqlfence.Postgres: createPrefix + `"all of them" (
   "a" text COLLATE "C" NOT NULL,
   "b" bytea NOT NULL,
   "c" bigint NOT NULL,
@@ -64,7 +65,7 @@ func TestCreateTable(t *testing.T) {
   PRIMARY KEY ("a", "b", "c", "d", "e", "f")
 );
 `,
-		sqlfence.MariaDB: everyType + "`all of them`" + ` (
+		sqlfence.MariaDB: createPrefix + "`all of them`" + ` (
   ~a~ VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin NOT NULL,
   ~b~ VARBINARY(255) NOT NULL,
   ~c~ BIGINT NOT NULL,
@@ -86,7 +87,7 @@ func TestCreateTable(t *testing.T) {
   PRIMARY KEY (~a~, ~b~, ~c~, ~d~, ~e~, ~f~)
 ) ENGINE=InnoDB;
 `,
-		sqlfence.MySQL: everyType + "`all of them`" + ` (
+		sqlfence.MySQL: createPrefix + "`all of them`" + ` (
   ~a~ VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_bin NOT NULL,
   ~b~ VARBINARY(255) NOT NULL,
   ~c~ BIGINT NOT NULL,
@@ -109,30 +110,24 @@ func TestCreateTable(t *testing.T) {
 ) ENGINE=InnoDB;
 `,
 	} {
-		r := newRig(t, d)
-		tab := table(t, "all of them", 6, 6, columns...)
-		got := r.db.CreateTable(tab)
-		assert.Equal(t, got, backticks(want), d)
-		tab = table(t, "all of them", 6, 7, columns...)
-		if got := r.db.CreateTable(tab); got != "" {
-			t.Errorf("%s: a statement for a table that Check refuses: %s", d, got)
-		}
+		t.Run("fake "+d.String(), func(t *testing.T) {
+			r := newFakeDB(t, d)
+			tab := table(t, "all of them", 6, 6, columns...)
+
+			got := r.db.CreateTable(tab)
+			assert.Equal(t, got, backticks(want))
+
+			tab = table(t, "all of them", 6, 7, columns...)
+			assert.Equal(t, r.db.CreateTable(tab), "", "Check rejects a parent that is wider than the key")
+		})
 	}
 }
 
-// backticks replaces tildes by backticks.
-func backticks(s string) string {
-	b := []byte(s)
-	for i := range b {
-		if b[i] == '~' {
-			b[i] = '`'
-		}
-	}
-	return string(b)
-}
+// backticks replaces tildes with backticks, which raw strings can't contain.
+func backticks(s string) string { return strings.ReplaceAll(s, "~", "`") }
 
-// The exact statements; each of them has run on a real server.
-func TestStatements(t *testing.T) {
+// Each of these statements has been run on a real server.
+func TestStatementsHaveExactTextAndArguments(t *testing.T) {
 	at := time.Date(2026, 11, 30, 23, 59, 59, 123456000, time.FixedZone("", 3600))
 	rows := [][]any{
 		{"a", int64(-1), uint64(1<<64 - 1), at, true, []byte{0, '"'}, nil},
@@ -140,124 +135,221 @@ func TestStatements(t *testing.T) {
 	}
 	parents := [][]any{{"a", int64(1)}, {"b", int64(2)}}
 	short := [][]any{{"a"}, {"b"}}
-	my := []any{"a", int64(-1), uint64(1<<64 - 1), "2026-11-30 22:59:59.123456", true, []byte{0, '"'}, nil, int64(9),
+	mysqlArgs := []any{"a", int64(-1), uint64(1<<64 - 1), "2026-11-30 22:59:59.123456", true, []byte{0, '"'}, nil, int64(9),
 		`b"\`, int64(2), nil, nil, nil, nil, "12.30", int64(9)}
-	lite := []any{"a", int64(-1), "18446744073709551615", "2026-11-30T22:59:59.123456Z", int64(1), []byte{0, '"'}, nil, int64(9),
+	sqliteArgs := []any{"a", int64(-1), "18446744073709551615", "2026-11-30T22:59:59.123456Z", int64(1), []byte{0, '"'}, nil, int64(9),
 		`b"\`, int64(2), nil, nil, nil, nil, "12.30", int64(9)}
+
 	for d, want := range map[sqlfence.Dialect][]call{
 		sqlfence.SQLite: {
-			{"exec", `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version") VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT ("k", "n") DO UPDATE SET "u" = excluded."u", "at" = excluded."at", "ok" = excluded."ok", "raw" = excluded."raw", "d" = excluded."d", "lockkeeper_version" = excluded."lockkeeper_version"`, lite},
-			{"exec", `DELETE FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`, []any{"a", int64(1), "b", int64(2)}},
-			{"exec", `DELETE FROM "t" WHERE "k" IN (?, ?) AND "t"."lockkeeper_version" <> ?`, []any{"a", "b", int64(9)}},
-			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`, []any{"a", int64(1), "b", int64(2)}},
-			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "k" IN (?, ?)`, []any{"a", "b"}},
-			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL ORDER BY "k", "n" LIMIT ?`, []any{7}},
-			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("k", "n") > (?1, ?2) ORDER BY "k", "n" LIMIT ?`, []any{"a", int64(1), 7}},
+			{
+				kind: "exec",
+				text: `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version") ` +
+					`VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) ` +
+					`ON CONFLICT ("k", "n") DO UPDATE SET "u" = excluded."u", "at" = excluded."at", "ok" = excluded."ok", ` +
+					`"raw" = excluded."raw", "d" = excluded."d", "lockkeeper_version" = excluded."lockkeeper_version"`,
+				args: sqliteArgs,
+			},
+			{
+				kind: "exec", text: `DELETE FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`,
+				args: []any{"a", int64(1), "b", int64(2)},
+			},
+			{
+				kind: "exec", text: `DELETE FROM "t" WHERE "k" IN (?, ?) AND "t"."lockkeeper_version" <> ?`,
+				args: []any{"a", "b", int64(9)},
+			},
+			{
+				kind: "query",
+				text: `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`,
+				args: []any{"a", int64(1), "b", int64(2)},
+			},
+			{
+				kind: "query",
+				text: `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "k" IN (?, ?)`,
+				args: []any{"a", "b"},
+			},
+			{
+				kind: "query",
+				text: `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL ORDER BY "k", "n" LIMIT ?`,
+				args: []any{7},
+			},
+			{
+				kind: "query",
+				text: `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("k", "n") > (?1, ?2) ORDER BY "k", "n" LIMIT ?`,
+				args: []any{"a", int64(1), 7},
+			},
 		},
 		sqlfence.Postgres: {
-			{"exec", `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version")
+			{
+				kind: "exec",
+				text: `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version")
 SELECT unnest($1::text[]), unnest($2::bigint[]), unnest($3::numeric[]), unnest($4::timestamptz[]), unnest($5::boolean[]), unnest($6::bytea[]), unnest($7::numeric[]), $8::bigint
 ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "ok" = EXCLUDED."ok", "raw" = EXCLUDED."raw", "d" = EXCLUDED."d", "lockkeeper_version" = EXCLUDED."lockkeeper_version"`,
-				[]any{`{"a","b\"\\"}`, `{-1,2}`, `{18446744073709551615,NULL}`, `{"2026-11-30 22:59:59.123456Z",NULL}`, `{true,NULL}`, `{"\\x0022",NULL}`, `{NULL,"12.30"}`, int64(9)}},
-			{"exec", `DELETE FROM "t" USING unnest($1::text[], $2::bigint[]) AS u("k", "n") WHERE "t"."k" = u."k" AND "t"."n" = u."n"`, []any{`{"a","b"}`, `{1,2}`}},
-			{"exec", `DELETE FROM "t" WHERE "t"."k" = ANY ($1::text[]) AND "t"."lockkeeper_version" <> $2::bigint`, []any{`{"a","b"}`, int64(9)}},
-			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t", unnest($1::text[], $2::bigint[]) AS u("k", "n") WHERE "t"."k" = u."k" AND "t"."n" = u."n"`, []any{`{"a","b"}`, `{1,2}`}},
-			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "t"."k" = ANY ($1::text[])`, []any{`{"a","b"}`}},
-			{"query", `SELECT "t"."k", "t"."n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $1::bigint`, []any{7}},
-			{"query", `SELECT "t"."k", "t"."n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("t"."k", "t"."n") > ($1::text, $2::bigint) GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $3::bigint`, []any{"a", "1", 7}},
+				args: []any{`{"a","b\"\\"}`, `{-1,2}`, `{18446744073709551615,NULL}`, `{"2026-11-30 22:59:59.123456Z",NULL}`, `{true,NULL}`, `{"\\x0022",NULL}`, `{NULL,"12.30"}`, int64(9)},
+			},
+			{
+				kind: "exec",
+				text: `DELETE FROM "t" USING unnest($1::text[], $2::bigint[]) AS u("k", "n") WHERE "t"."k" = u."k" AND "t"."n" = u."n"`,
+				args: []any{`{"a","b"}`, `{1,2}`},
+			},
+			{
+				kind: "exec",
+				text: `DELETE FROM "t" WHERE "t"."k" = ANY ($1::text[]) AND "t"."lockkeeper_version" <> $2::bigint`,
+				args: []any{`{"a","b"}`, int64(9)},
+			},
+			{
+				kind: "query",
+				text: `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t", unnest($1::text[], $2::bigint[]) AS u("k", "n") WHERE "t"."k" = u."k" AND "t"."n" = u."n"`,
+				args: []any{`{"a","b"}`, `{1,2}`},
+			},
+			{
+				kind: "query",
+				text: `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "t"."k" = ANY ($1::text[])`,
+				args: []any{`{"a","b"}`},
+			},
+			{
+				kind: "query",
+				text: `SELECT "t"."k", "t"."n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $1::bigint`,
+				args: []any{7},
+			},
+			{
+				kind: "query",
+				text: `SELECT "t"."k", "t"."n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("t"."k", "t"."n") > ($1::text, $2::bigint) GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $3::bigint`,
+				args: []any{"a", "1", 7},
+			},
 		},
 		sqlfence.MariaDB: {
-			{"exec", "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) ON DUPLICATE KEY UPDATE ~u~ = VALUES(~u~), ~at~ = VALUES(~at~), ~ok~ = VALUES(~ok~), ~raw~ = VALUES(~raw~), ~d~ = VALUES(~d~), ~lockkeeper_version~ = IF(~t~.~k~ = VALUES(~k~) AND ~t~.~n~ = VALUES(~n~), VALUES(~lockkeeper_version~), 'the row of another key')", my},
-			{"exec", "DELETE FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?))", []any{"a", int64(1), "b", int64(2)}},
-			{"exec", "DELETE FROM ~t~ WHERE ~k~ IN (?, ?) AND ~t~.~lockkeeper_version~ <> ?", []any{"a", "b", int64(9)}},
-			{"query", "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?))", []any{"a", int64(1), "b", int64(2)}},
-			{"query", "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ~k~ IN (?, ?)", []any{"a", "b"}},
-			{"query", "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL ORDER BY ~k~, ~n~ LIMIT ?", []any{7}},
-			{"query", "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL AND ((~k~ > ?) OR (~k~ = ? AND ~n~ > ?)) ORDER BY ~k~, ~n~ LIMIT ?", []any{"a", "a", int64(1), 7}},
+			{
+				kind: "exec",
+				text: "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) " +
+					"VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) " +
+					"ON DUPLICATE KEY UPDATE ~u~ = VALUES(~u~), ~at~ = VALUES(~at~), " +
+					"~ok~ = VALUES(~ok~), ~raw~ = VALUES(~raw~), ~d~ = VALUES(~d~), " +
+					"~lockkeeper_version~ = IF(~t~.~k~ = VALUES(~k~) AND ~t~.~n~ = VALUES(~n~), VALUES(~lockkeeper_version~), 'the row of another key')",
+				args: mysqlArgs,
+			},
+			{
+				kind: "exec", text: "DELETE FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?))",
+				args: []any{"a", int64(1), "b", int64(2)},
+			},
+			{
+				kind: "exec", text: "DELETE FROM ~t~ WHERE ~k~ IN (?, ?) AND ~t~.~lockkeeper_version~ <> ?",
+				args: []any{"a", "b", int64(9)},
+			},
+			{
+				kind: "query",
+				text: "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?))",
+				args: []any{"a", int64(1), "b", int64(2)},
+			},
+			{
+				kind: "query", text: "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ~k~ IN (?, ?)",
+				args: []any{"a", "b"},
+			},
+			{
+				kind: "query",
+				text: "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL ORDER BY ~k~, ~n~ LIMIT ?",
+				args: []any{7},
+			},
+			{
+				kind: "query",
+				text: "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL AND ((~k~ > ?) OR (~k~ = ? AND ~n~ > ?)) ORDER BY ~k~, ~n~ LIMIT ?",
+				args: []any{"a", "a", int64(1), 7},
+			},
 		},
 		sqlfence.MySQL: {
-			{"exec", "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) AS lockkeeper_new ON DUPLICATE KEY UPDATE ~u~ = lockkeeper_new.~u~, ~at~ = lockkeeper_new.~at~, ~ok~ = lockkeeper_new.~ok~, ~raw~ = lockkeeper_new.~raw~, ~d~ = lockkeeper_new.~d~, ~lockkeeper_version~ = IF(~t~.~k~ = lockkeeper_new.~k~ AND ~t~.~n~ = lockkeeper_new.~n~, lockkeeper_new.~lockkeeper_version~, 'the row of another key')", my},
+			{
+				kind: "exec",
+				text: "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) " +
+					"VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) AS lockkeeper_new " +
+					"ON DUPLICATE KEY UPDATE ~u~ = lockkeeper_new.~u~, ~at~ = lockkeeper_new.~at~, " +
+					"~ok~ = lockkeeper_new.~ok~, ~raw~ = lockkeeper_new.~raw~, ~d~ = lockkeeper_new.~d~, " +
+					"~lockkeeper_version~ = IF(~t~.~k~ = lockkeeper_new.~k~ AND ~t~.~n~ = lockkeeper_new.~n~, lockkeeper_new.~lockkeeper_version~, 'the row of another key')",
+				args: mysqlArgs,
+			},
 		},
 	} {
-		r := newRig(t, d)
-		tab := table(t, "t", 2, 2, "k text", "n int64", "u uint64", "at timestamp", "ok bool", "raw bytes", "d decimal(12,2)")
-		got, err := r.inTx(t, func(tx *sql.Tx) error {
-			check(t, setRows(t.Context(), r.db, tx, tab, rows, nil, 9))
-			check(t, removeRows(t.Context(), r.db, tx, tab, parents, 9))
-			check(t, removeRows(t.Context(), r.db, tx, tab, short, 9))
-			_, err := r.db.Read(t.Context(), tx, tab, parents, 1<<20)
-			check(t, err)
-			_, err = r.db.Read(t.Context(), tx, tab, short, 1<<20)
-			check(t, err)
-			_, err = r.db.Keys(t.Context(), tx, tab, nil, 7)
-			check(t, err)
-			_, err = r.db.Keys(t.Context(), tx, tab, parents[0], 7)
-			return err
+		t.Run("fake "+d.String(), func(t *testing.T) {
+			r := newFakeDB(t, d)
+			tab := table(t, "t", 2, 2, "k text", "n int64", "u uint64", "at timestamp", "ok bool", "raw bytes", "d decimal(12,2)")
+
+			got, err := r.inTx(t, func(tx *sql.Tx) error {
+				require.NoError(t, setRows(t.Context(), r.db, tx, tab, rows, nil, 9))
+				require.NoError(t, removeRows(t.Context(), r.db, tx, tab, parents, 9))
+				require.NoError(t, removeRows(t.Context(), r.db, tx, tab, short, 9))
+				_, err := r.db.Read(t.Context(), tx, tab, parents, readLimit)
+				require.NoError(t, err)
+				_, err = r.db.Read(t.Context(), tx, tab, short, readLimit)
+				require.NoError(t, err)
+				_, err = r.db.Keys(t.Context(), tx, tab, nil, 7)
+				require.NoError(t, err)
+				_, err = r.db.Keys(t.Context(), tx, tab, parents[0], 7)
+				return err
+			})
+			require.NoError(t, err)
+
+			got = slices.DeleteFunc(got, func(c call) bool {
+				return strings.Contains(c.text, "pg_policy") || strings.HasSuffix(c.text, " NOWAIT")
+			})[1:] // the first one compares the rows
+			require.Len(t, got, 7)
+			for i, w := range want {
+				assert.Equal(t, got[i].kind, w.kind, w.text)
+				assert.Equal(t, got[i].text, backticks(w.text))
+				assertIdentical(t, got[i].args, w.args, w.text)
+			}
 		})
-		check(t, err)
-		got = slices.DeleteFunc(got, func(c call) bool {
-			return strings.Contains(c.text, "pg_policy") || strings.HasSuffix(c.text, " NOWAIT")
-		})[1:] // the first one compares the rows
-		require.Len(t, got, 7, d)
-		for i, w := range want {
-			same(t, d.String()+" how", got[i].how, w.how)
-			same(t, d.String()+" text", got[i].text, backticks(w.text))
-			same(t, d.String()+" args", got[i].args, w.args)
-		}
 	}
 }
 
-// Without rows, or with arguments that do not fit, nothing is sent.
-func TestNothing(t *testing.T) {
-	for _, d := range all {
-		r := newRig(t, d)
-		tab := table(t, "t", 1, 1, "k text", "v text")
-		said, err := r.inTx(t, func(tx *sql.Tx) error {
-			check(t, setRows(t.Context(), r.db, tx, tab, nil, nil, 1))
-			check(t, removeRows(t.Context(), r.db, tx, tab, nil, 1))
-			rows, err := r.db.Read(t.Context(), tx, tab, nil, 1<<20)
-			if rows != nil {
-				t.Error(d, rows)
-			}
-			return err
+func TestEmptyOrInvalidInputSendsNothing(t *testing.T) {
+	for _, d := range allDialects {
+		t.Run("fake "+d.String(), func(t *testing.T) {
+			r := newFakeDB(t, d)
+			tab := table(t, "t", 1, 1, "k text", "v text")
+
+			calls, err := r.inTx(t, func(tx *sql.Tx) error {
+				require.NoError(t, setRows(t.Context(), r.db, tx, tab, nil, nil, 1))
+				require.NoError(t, removeRows(t.Context(), r.db, tx, tab, nil, 1))
+				rows, err := r.db.Read(t.Context(), tx, tab, nil, readLimit)
+				assert.True(t, rows == nil, "want nil rows", rows)
+				return err
+			})
+			require.NoError(t, err)
+			assert.Len(t, calls, 0, "without rows")
+
+			calls, _ = r.inTx(t, func(tx *sql.Tx) error {
+				for what, err := range map[string]error{
+					"short row":   setRows(t.Context(), r.db, tx, tab, [][]any{{"a", "b"}, {"a"}}, nil, 1),
+					"long parent": removeRows(t.Context(), r.db, tx, tab, [][]any{{"a", "b"}}, 1),
+					"no parent":   removeRows(t.Context(), r.db, tx, tab, [][]any{{}}, 1),
+					"mixed":       removeRows(t.Context(), r.db, tx, tab, [][]any{{"a"}, {"a", "b"}}, 1),
+				} {
+					assert.Error(t, err, what)
+				}
+				_, err := r.db.Keys(t.Context(), tx, tab, []any{"a", "b"}, 1)
+				assert.Error(t, err, "cursor wider than the key")
+				_, err = r.db.Keys(t.Context(), tx, tab, nil, 0)
+				assert.Error(t, err, "limit 0")
+				return nil
+			})
+			assert.Len(t, calls, 0, "with invalid arguments")
 		})
-		check(t, err)
-		said2, _ := r.inTx(t, func(tx *sql.Tx) error {
-			for what, err := range map[string]error{
-				"short row":   setRows(t.Context(), r.db, tx, tab, [][]any{{"a", "b"}, {"a"}}, nil, 1),
-				"long parent": removeRows(t.Context(), r.db, tx, tab, [][]any{{"a", "b"}}, 1),
-				"no parent":   removeRows(t.Context(), r.db, tx, tab, [][]any{{}}, 1),
-				"mixed":       removeRows(t.Context(), r.db, tx, tab, [][]any{{"a"}, {"a", "b"}}, 1),
-			} {
-				assert.Error(t, err, d, what)
-			}
-			if _, err := r.db.Keys(t.Context(), tx, tab, []any{"a", "b"}, 1); err == nil {
-				t.Error(d, "long after: no error")
-			}
-			if _, err := r.db.Keys(t.Context(), tx, tab, nil, 0); err == nil {
-				t.Error(d, "limit 0: no error")
-			}
-			return nil
-		})
-		if n := len(said) + len(said2); n != 0 {
-			t.Errorf("%s: %d statements sent: %v %v", d, n, said, said2)
-		}
 	}
 }
 
-// Describe shows people the statements that are sent for one row.
-func TestDescribe(t *testing.T) {
-	for _, d := range all {
+func TestDescribeShowsStatementsForOneRow(t *testing.T) {
+	for _, d := range allDialects {
 		for _, parent := range []int{1, 2} {
-			r := newRig(t, d)
+			r := newFakeDB(t, d)
 			tab := table(t, "t", 2, parent, "k text", "m text", "v text")
-			said, err := r.inTx(t, func(tx *sql.Tx) error {
-				check(t, setRows(t.Context(), r.db, tx, tab, [][]any{{"a", "b", "c"}}, nil, 9))
+
+			calls, err := r.inTx(t, func(tx *sql.Tx) error {
+				require.NoError(t, setRows(t.Context(), r.db, tx, tab, [][]any{{"a", "b", "c"}}, nil, 9))
 				return removeRows(t.Context(), r.db, tx, tab, [][]any{[]any{"a", "b"}[:parent]}, int64(2-parent)*9)
 			})
-			check(t, err)
-			said = withoutQueries(said)
-			same(t, d.String(), r.db.Describe(tab), said[0].text+";\n"+said[1].text+";\n")
+			require.NoError(t, err)
+
+			calls = withoutQueries(calls)
+			assert.Equal(t, r.db.Describe(tab), calls[0].text+";\n"+calls[1].text+";\n", d, parent)
 		}
 	}
 }

@@ -15,11 +15,13 @@ func withDecimal(d any) [][]any { return [][]any{{int64(7), "ok", d}} }
 func TestSQLiteComputesWithADecimalAsWithALiteral(t *testing.T) {
 	db := openLive(t, storetest.NewDatabase(t, "SQLite"))
 	db.exec("CREATE TABLE t (result, price decimal(12,2), untyped)", "INSERT INTO t VALUES (NULL, 5, 5)")
+
 	for _, expression := range []string{
 		"20 - 15 = :d", "price + 0 == :d", "untyped=:d AND :n = 7", "untyped != :d", "untyped <> :d", ":d = untyped", ":d = :d",
 		"10 = :d * 2", "price + 0 IS :d", "price IS NOT :d", "5 IS DISTINCT FROM :d", ":d IS 5", "6 >= :d", "(:d) > 100",
 		"6 BETWEEN :d AND 10", "6 BETWEEN 1 AND :d", ":d NOT BETWEEN 1 AND 10",
-		"5 IN (:n, :d)", "untyped NOT IN (:d, :n)", ":d NOT IN (5)", "5 IN (SELECT :d)", "(1, 5) IN (VALUES (1, :d))", "(1, 5) = (1, :d)",
+		"5 IN (:n, :d)", "untyped NOT IN (:d, :n)", ":d NOT IN (5)", "5 IN (SELECT :d)",
+		"(1, 5) IN (VALUES (1, :d))", "(1, 5) = (1, :d)",
 		"coalesce(:d, 0) > 100", "100 < ifnull(:d, 0)", "price = coalesce(:d, 0)", "coalesce(:d, 0) = price + 0",
 		"untyped = coalesce(:d, 0) AND :n = 7", "coalesce(price, 0) <> ifnull(:d, 0)", "price = coalesce(:d, :n)",
 		"iif(1, :d, 0) > 100", "iif(1, untyped = :d, 0)", "(SELECT :d) > 100", "NOT (:d) > 100",
@@ -36,10 +38,11 @@ func TestSQLiteComputesWithADecimalAsWithALiteral(t *testing.T) {
 			withLiteral := strings.NewReplacer(":d", literal, ":n", "7").Replace(expression)
 			want := storetest.QueryValue[string](t, db.pool, "SELECT quote("+withLiteral+") FROM t")
 
-			db.must(db.runStatements(withDecimal(d), "UPDATE t SET result = "+expression))
+			db.requireNoError(db.runStatements(withDecimal(d), "UPDATE t SET result = "+expression))
 			got := storetest.QueryValue[string](t, db.pool, "SELECT quote(result) FROM t")
 			assert.Equal(t, got, want, expression, d)
 		}
+
 		for n := range expression { // an unfinished statement must not cause a panic
 			_, _ = db.probeStatements("SELECT "+expression[:n], "SELECT "+expression[n:])
 		}
@@ -51,6 +54,7 @@ const longDecimal = "12345678901234567.80"
 func TestSQLiteStoresAllDigitsOfADecimal(t *testing.T) {
 	db := openLive(t, storetest.NewDatabase(t, "SQLite"))
 	db.exec("CREATE TABLE t (k INTEGER PRIMARY KEY, v TEXT)")
+
 	for _, text := range []string{
 		"REPLACE INTO t VALUES (1, :d)",
 		"REPLACE INTO t (v, k) VALUES (0, 2), (:d, 1) RETURNING k",
@@ -73,7 +77,7 @@ func TestSQLiteStoresAllDigitsOfADecimal(t *testing.T) {
 		"UPDATE t SET v = json_object('a', :d) -> 'a'",
 	} {
 		db.exec("REPLACE INTO t VALUES (1, '')", "DELETE FROM t WHERE k > 1")
-		db.must(db.runStatements(withDecimal(longDecimal), text))
+		db.requireNoError(db.runStatements(withDecimal(longDecimal), text))
 		assert.Equal(t, storetest.QueryValue[string](t, db.pool, "SELECT v FROM t WHERE k = 1"), longDecimal, text)
 	}
 }
@@ -82,6 +86,7 @@ func TestSQLiteFindsADecimalInATextColumn(t *testing.T) {
 	db := openLive(t, storetest.NewDatabase(t, "SQLite"))
 	db.exec("CREATE TABLE t (name TEXT, v TEXT UNIQUE, found)",
 		"INSERT INTO t (name, v) VALUES ('equal', '"+longDecimal+"'), ('near', '12345678901234567.81'), ('small', '9.00')")
+
 	for condition, want := range map[string]string{
 		"v = :d":                  "equal",
 		"v IN (0, :d)":            "equal",
@@ -99,7 +104,7 @@ func TestSQLiteFindsADecimalInATextColumn(t *testing.T) {
 		"coalesce(v, '') = coalesce(:d, '')": "equal",
 		"ifnull(v, 0) <> ifnull(:d, 0)":      "near,small",
 	} {
-		db.must(db.runStatements(withDecimal(longDecimal), "UPDATE t SET found = 0", "UPDATE t SET found = 1 WHERE "+condition))
+		db.requireNoError(db.runStatements(withDecimal(longDecimal), "UPDATE t SET found = 0", "UPDATE t SET found = 1 WHERE "+condition))
 		got := storetest.QueryValue[string](t, db.pool, "SELECT coalesce(group_concat(name), '') FROM t WHERE found")
 		assert.Equal(t, got, want, condition)
 	}

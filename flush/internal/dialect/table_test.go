@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-func TestNew(t *testing.T) {
+func TestNewRejectsUnknownDialect(t *testing.T) {
 	for _, d := range []sqlfence.Dialect{0, -1, 5} {
 		db, err := dialect.New(d)
 		assert.Error(t, err, d)
@@ -18,60 +18,72 @@ func TestNew(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckValidatesTable(t *testing.T) {
 	good := func() *dialect.Table { return table(t, "Spieler-Stände", 2, 1, "k text", "m int64", "v text") }
 	for what, c := range map[string]struct {
 		change func(*dialect.Table)
 		want   string
 	}{
-		"good":            {func(*dialect.Table) {}, ""},
-		"no column":       {func(t *dialect.Table) { t.Columns = nil }, ""},
-		"no name":         {func(t *dialect.Table) { t.Name = "" }, "table name"},
-		"long name":       {func(t *dialect.Table) { t.Name = strings.Repeat("x", 64) }, "63 bytes"},
-		"63 bytes":        {func(t *dialect.Table) { t.Name = strings.Repeat("x", 63) }, ""},
-		"quote":           {func(t *dialect.Table) { t.Name = `a"b` }, `'"'`},
-		"backtick":        {func(t *dialect.Table) { t.Columns[0].Name = "a`b" }, "'`'"},
-		"placeholder":     {func(t *dialect.Table) { t.Columns[0].Name = "a?" }, "'?'"},
-		"two schemas":     {func(t *dialect.Table) { t.Name = "a.public.player" }, "'.'"},
-		"NUL":             {func(t *dialect.Table) { t.Name = "a\x00" }, `'\x00'`},
-		"not UTF-8":       {func(t *dialect.Table) { t.Name = "a\xff" }, "UTF-8"},
-		"emoji":           {func(t *dialect.Table) { t.Name = "a😀" }, "😀"},
-		"space at end":    {func(t *dialect.Table) { t.Name = "a " }, "space"},
-		"fence table":     {func(t *dialect.Table) { t.Name = "Lockkeeper_fence" }, "reserved"},
-		"SQLite's":        {func(t *dialect.Table) { t.Name = "sqlite_x" }, "reserved"},
-		"version":         {func(t *dialect.Table) { t.Columns[0].Name = "LOCKKEEPER_version" }, "reserved"},
-		"twice":           {func(t *dialect.Table) { t.Columns[0].Name = "K" }, "twice"},
-		"no key":          {func(t *dialect.Table) { t.Key = nil }, "0 key columns"},
-		"long key":        {func(t *dialect.Table) { t.Key = make([]dialect.Column, 17) }, "17 key columns"},
-		"no parent":       {func(t *dialect.Table) { t.ParentWidth = 0 }, "0 of 2"},
-		"long parent":     {func(t *dialect.Table) { t.ParentWidth = 3 }, "3 of 2"},
-		"no type":         {func(t *dialect.Table) { t.Columns[0].Type = value.Type{} }, `"v"`},
-		"half a type":     {func(t *dialect.Table) { t.Columns[0].Type = value.Type{Kind: value.Decimal} }, `"v"`},
-		"decimal key":     {func(t *dialect.Table) { t.Key[0] = column2(value.Type{Kind: value.Decimal, Precision: 3}) }, "can't be in a key"},
-		"timestamp key":   {func(t *dialect.Table) { t.Key[0] = column2(value.Type{Kind: value.Timestamp}) }, "can't be in a key"},
-		"all of it shown": {func(t *dialect.Table) { t.Name, t.ParentWidth = "", 0 }, "0 of 2"},
+		"good":         {change: func(*dialect.Table) {}},
+		"no column":    {change: func(tab *dialect.Table) { tab.Columns = nil }},
+		"no name":      {change: func(tab *dialect.Table) { tab.Name = "" }, want: "table name"},
+		"long name":    {change: func(tab *dialect.Table) { tab.Name = strings.Repeat("x", 64) }, want: "63 bytes"},
+		"63 bytes":     {change: func(tab *dialect.Table) { tab.Name = strings.Repeat("x", 63) }},
+		"quote":        {change: func(tab *dialect.Table) { tab.Name = `a"b` }, want: `'"'`},
+		"backtick":     {change: func(tab *dialect.Table) { tab.Columns[0].Name = "a`b" }, want: "'`'"},
+		"placeholder":  {change: func(tab *dialect.Table) { tab.Columns[0].Name = "a?" }, want: "'?'"},
+		"two schemas":  {change: func(tab *dialect.Table) { tab.Name = "a.public.player" }, want: "'.'"},
+		"NUL":          {change: func(tab *dialect.Table) { tab.Name = "a\x00" }, want: `'\x00'`},
+		"not UTF-8":    {change: func(tab *dialect.Table) { tab.Name = "a\xff" }, want: "UTF-8"},
+		"emoji":        {change: func(tab *dialect.Table) { tab.Name = "a😀" }, want: "😀"},
+		"space at end": {change: func(tab *dialect.Table) { tab.Name = "a " }, want: "space"},
+		"fence table":  {change: func(tab *dialect.Table) { tab.Name = "Lockkeeper_fence" }, want: "reserved"},
+		"SQLite's":     {change: func(tab *dialect.Table) { tab.Name = "sqlite_x" }, want: "reserved"},
+		"version": {
+			change: func(tab *dialect.Table) { tab.Columns[0].Name = "LOCKKEEPER_version" }, want: "reserved",
+		},
+		"twice":  {change: func(tab *dialect.Table) { tab.Columns[0].Name = "K" }, want: "twice"},
+		"no key": {change: func(tab *dialect.Table) { tab.Key = nil }, want: "0 key columns"},
+		"long key": {
+			change: func(tab *dialect.Table) { tab.Key = make([]dialect.Column, 17) }, want: "17 key columns",
+		},
+		"no parent":   {change: func(tab *dialect.Table) { tab.ParentWidth = 0 }, want: "0 of 2"},
+		"long parent": {change: func(tab *dialect.Table) { tab.ParentWidth = 3 }, want: "3 of 2"},
+		"no type":     {change: func(tab *dialect.Table) { tab.Columns[0].Type = value.Type{} }, want: `"v"`},
+		"half a type": {
+			change: func(tab *dialect.Table) { tab.Columns[0].Type = value.Type{Kind: value.Decimal} }, want: `"v"`,
+		},
+		"decimal key": {
+			change: func(tab *dialect.Table) { tab.Key[0] = keyColumn(value.Type{Kind: value.Decimal, Precision: 3}) },
+			want:   "can't be in a key",
+		},
+		"timestamp key": {
+			change: func(tab *dialect.Table) { tab.Key[0] = keyColumn(value.Type{Kind: value.Timestamp}) },
+			want:   "can't be in a key",
+		},
+		"several problems": {change: func(tab *dialect.Table) { tab.Name, tab.ParentWidth = "", 0 }, want: "0 of 2"},
 	} {
 		tab := good()
 		c.change(tab)
-		for _, d := range all {
-			r := newRig(t, d)
-			err := r.db.Check(tab)
-			if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-				t.Errorf("%s: %s: got %v, want %q", d, what, err, c.want)
-			}
-			// The other methods check the table too, and send nothing.
-			if err != nil && r.db.Probe(t.Context(), r.q, tab) == nil || len(r.log) > 0 && err != nil {
-				t.Errorf("%s: %s: not checked before it is used", d, what)
-			}
+		for _, d := range allDialects {
+			t.Run(what+" on "+d.String(), func(t *testing.T) {
+				r := newFakeDB(t, d)
+				err := r.db.Check(tab)
+				assertErrorText(t, err, c.want)
+
+				if err != nil {
+					assert.Error(t, r.db.Probe(t.Context(), r.pool, tab), "Probe must check the table too")
+					assert.Len(t, r.log, 0)
+				}
+			})
 		}
 	}
 }
 
-func column2(t value.Type) dialect.Column { return dialect.Column{Name: "k", Type: t} }
+func keyColumn(t value.Type) dialect.Column { return dialect.Column{Name: "k", Type: t} }
 
-// An index of InnoDB holds 3072 bytes. On MariaDB 10.11, these are three texts and twelve
-// bytes.
-func TestLongKeys(t *testing.T) {
+// An InnoDB index key holds 3072 bytes. On MariaDB 10.11, that is three text columns plus twelve bytes.
+func TestCheckEnforcesInnoDBKeyLength(t *testing.T) {
 	for _, c := range []struct {
 		columns string
 		fits    bool
@@ -86,13 +98,13 @@ func TestLongKeys(t *testing.T) {
 		{"a text,b text,c bytes,d bytes,e bytes,f bytes,g uuid", false},
 		{"a uuid,b uuid,c uuid,d uuid,e uuid,f uuid,g uuid,h uuid,i uuid,j uuid,k uuid,l uuid,m uuid,n uuid,o uuid,p uuid", true},
 	} {
-		columns := strings.Split(c.columns, ",")
-		for _, d := range all {
-			err := newRig(t, d).db.Check(table(t, "t", len(columns), 1, columns...))
-			mysql := d == sqlfence.MySQL || d == sqlfence.MariaDB
-			if (err == nil) != (c.fits || !mysql) {
-				t.Errorf("%s: %s: %v", d, c.columns, err)
+		t.Run(c.columns, func(t *testing.T) {
+			columns := strings.Split(c.columns, ",")
+			for _, d := range allDialects {
+				err := newFakeDB(t, d).db.Check(table(t, "t", len(columns), 1, columns...))
+				mysql := d == sqlfence.MySQL || d == sqlfence.MariaDB
+				assert.Equal(t, err == nil, c.fits || !mysql, d, err)
 			}
-		}
+		})
 	}
 }
