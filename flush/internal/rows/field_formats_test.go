@@ -1,66 +1,76 @@
 package rows
 
-import "testing"
+import (
+	"fmt"
+	"testing"
 
-func TestCheckMissingField(t *testing.T) {
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
+
+func TestMissingFieldIsParkedIfSpelledDifferently(t *testing.T) {
 	for _, tt := range []struct {
-		field, other  string
-		beside, alone bool // it is parked beside a mapped field, and without one
+		field, other                         string
+		parkedIfSomeFound, parkedIfNoneFound bool // by how many of the other mapped fields exist
 	}{
-		{"name", `"name"`, true, true},
-		{"name", `b'name'`, true, true},
-		{"name", `s:4:"name";`, true, true},
-		{"name", "\xac\xed\x00\x05t\x00\x04name", true, true},
-		{"name", "\x80\x04\x95\x08\x00\x8c\x04name\x94.", true, true},
-		{"name", "\x03nam\xe5", true, true},
-		{"name", "n\x00a\x00m\x00e\x00", true, true},
-		{"name", "\ufeffname", true, true},
-		{"name", "NAME ", true, true},
-		{"user_name", "userName", true, true},
-		{"user_name", "user.name", true, true},
-		{"userName", `"User-Name"`, true, true},
-		{"größe", "Größe", true, true},
-		{"name", "user.name", false, true},
-		{"name", ":name", false, true},
-		{"class", "_class", false, true},
-		{"name", "last_name", false, false},
-		{"name", `"nickname"`, false, false},
-		{"day_1_11", "day_11_1", false, false},
-		{"name", "", false, false},
+		{field: "name", other: `"name"`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: `b'name'`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: `s:4:"name";`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "\xac\xed\x00\x05t\x00\x04name", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "\x80\x04\x95\x08\x00\x8c\x04name\x94.", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "\x03nam\xe5", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "n\x00a\x00m\x00e\x00", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "\ufeffname", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "NAME ", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "user_name", other: "userName", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "user_name", other: "user.name", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "userName", other: `"User-Name"`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "größe", other: "Größe", parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{field: "name", other: "user.name", parkedIfNoneFound: true},
+		{field: "name", other: ":name", parkedIfNoneFound: true},
+		{field: "class", other: "_class", parkedIfNoneFound: true},
+		{field: "name", other: "last_name"},
+		{field: "name", other: `"nickname"`},
+		{field: "day_1_11", other: "day_11_1"},
+		{field: "name", other: ""},
 	} {
-		for noneFound, want := range map[bool]bool{false: tt.beside, true: tt.alone} {
-			if err := checkMissingField(tt.field, []string{tt.other, ""}, noneFound); (err != nil) != want {
-				t.Errorf("%q for %q, no field found: %v: got %v", tt.other, tt.field, noneFound, err)
-			}
+		for noneFound, want := range map[bool]bool{false: tt.parkedIfSomeFound, true: tt.parkedIfNoneFound} {
+			t.Run(fmt.Sprintf("%q for %s, noneFound=%t", tt.other, tt.field, noneFound), func(t *testing.T) {
+				err := checkMissingField(tt.field, []string{tt.other, ""}, noneFound)
+				assert.Equal(t, err != nil, want, err)
+			})
 		}
 	}
 }
 
-func TestCheckMissingPath(t *testing.T) {
+func TestMissingPathIsParkedIfFoundElsewhere(t *testing.T) {
 	for _, tt := range []struct {
-		path, document string
-		beside, alone  bool
+		path, document                       string
+		parkedIfSomeFound, parkedIfNoneFound bool
 	}{
-		{"name", `{"Name": 1}`, true, true},
-		{"name", `["com.example.User", {"name": 1}]`, true, true},
-		{"name", `"{\"name\": 1}"`, true, true},
-		{"address.city", `{"address": ["java.util.HashMap", {"city": 1}]}`, true, true},
-		{"address.city", `{"address": {"City": 1}}`, true, true},
-		{"address.city", `{"address.city": 1}`, true, true},
-		{"name", `{"attributes": {"name": 1}}`, true, true},
-		{"name", `{"user": {"name": 1}}`, false, true},
-		{"name", `{"kind": "name"}`, false, false},
-		{"address.city", `{"address": null, "city": 1}`, false, false},
-		{"mapped", `{"Mapped": 1}`, false, true},
+		{path: "name", document: `{"Name": 1}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "name", document: `["com.example.User", {"name": 1}]`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "name", document: `"{\"name\": 1}"`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{
+			path: "address.city", document: `{"address": ["java.util.HashMap", {"city": 1}]}`,
+			parkedIfSomeFound: true, parkedIfNoneFound: true,
+		},
+		{path: "address.city", document: `{"address": {"City": 1}}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "address.city", document: `{"address.city": 1}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "name", document: `{"attributes": {"name": 1}}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "name", document: `{"user": {"name": 1}}`, parkedIfNoneFound: true},
+		{path: "name", document: `{"kind": "name"}`},
+		{path: "address.city", document: `{"address": null, "city": 1}`},
+		{path: "mapped", document: `{"Mapped": 1}`, parkedIfNoneFound: true},
 	} {
-		for noneFound, want := range map[bool]bool{false: tt.beside, true: tt.alone} {
-			tree := newPathTree([]string{tt.path})
-			reached := make([]string, len(tree.steps))
-			tree.follow(tt.document, Verbatim, reached)
-			raw, rest := tree.lastReached(tt.path, reached)
-			if err := checkMissingPath(raw, tt.path, rest, []string{tt.path, "Mapped"}, noneFound); (err != nil) != want {
-				t.Errorf("%s in %s, no path found: %v: got %v", tt.path, tt.document, noneFound, err)
-			}
+		for noneFound, want := range map[bool]bool{false: tt.parkedIfSomeFound, true: tt.parkedIfNoneFound} {
+			t.Run(fmt.Sprintf("%s in %s, noneFound=%t", tt.path, tt.document, noneFound), func(t *testing.T) {
+				tree := newPathTree([]string{tt.path})
+				reached := make([]string, len(tree.steps))
+				tree.follow(tt.document, Verbatim, reached)
+				raw, rest := tree.lastReached(tt.path, reached)
+				err := checkMissingPath(raw, tt.path, rest, []string{tt.path, "Mapped"}, noneFound)
+				assert.Equal(t, err != nil, want, err)
+			})
 		}
 	}
 }

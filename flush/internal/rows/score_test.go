@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestLongScore(t *testing.T) {
+func TestLongScoreUses17Digits(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"0.1":                 "0.10000000000000001",
@@ -25,7 +25,7 @@ func TestLongScore(t *testing.T) {
 	}
 }
 
-func TestShortScore(t *testing.T) {
+func TestShortScoreUsesFewestDigits(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"0.10000000000000001":    "0.1",
@@ -45,11 +45,14 @@ func TestShortScore(t *testing.T) {
 	}
 }
 
-// TestSameScore: it is no difference if an earlier version has written a score as another text.
-func TestSameScore(t *testing.T) {
+// An earlier version may have formatted the same score differently.
+func TestCompareRowIgnoresScoreFormat(t *testing.T) {
 	t.Parallel()
 	shape, _ := ShapeOf(SortedSet)
-	m, _ := NewMapper(Layout{Shape: shape, Keys: &Pattern{Parts: []string{"id"}}, ExactKey: true}, []Column{{Field: "id", IsParent: true}, {Field: "member"}}, []Column{{Field: "score"}})
+	layout := Layout{Shape: shape, Keys: &Pattern{Parts: []string{"id"}}, ExactKey: true}
+	key := []Column{{Field: "id", IsParent: true}, {Field: "member"}}
+	m, _ := NewMapper(layout, key, []Column{{Field: "score"}})
+
 	for text, differences := range map[string]int{"0.1": 0, "0.10000000000000001": 0, "0.2": 1, "": 1} {
 		got := m.CompareRow([]any{int64(1), "a", "0.1"}, []any{int64(1), "a", text})
 		assert.Len(t, got, differences, text)

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestInserts(t *testing.T) {
+func TestInsertsReportsTableAndColumns(t *testing.T) {
 	for text, want := range map[string]string{
 		`INSERT INTO Shop."Orders" AS o (ID, "N") VALUES (:id, :n)`:                   "[{{shop Orders} [id N] 0}]",
 		"REPLACE INTO t VALUES (max(:id, 1), (:n)), (1, 2)":                           "[{{ t} [] 2}]",
@@ -17,8 +17,10 @@ func TestInserts(t *testing.T) {
 		"INSERT INTO t SELECT :id":                                                    "[]",
 		"INSERT INTO":                                                                 "[]",
 	} {
-		statements, err := parse(usersql.Syntax{}, text)
-		require.NoError(t, err)
-		assert.Equal(t, fmt.Sprint(statements[0].Inserts()), want, text)
+		t.Run(text, func(t *testing.T) {
+			statements, err := parse(usersql.Syntax{}, text)
+			require.NoError(t, err)
+			assert.Equal(t, fmt.Sprint(statements[0].Inserts()), want)
+		})
 	}
 }

@@ -2,7 +2,6 @@ package usersql_test
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
@@ -18,12 +17,12 @@ func parse(syntax usersql.Syntax, texts ...string) ([]*usersql.Statement, error)
 func TestRewriteChangesOnlyTheParameters(t *testing.T) {
 	statements, err := parse(usersql.Syntax{}, "UPDATE t SET a = :n::int,  b = ':n' /* :id */ WHERE id = :id AND a < :n;")
 	require.NoError(t, err)
+
 	got := statements[0].Rewrite(func(_ int, param usersql.Token) string { return fmt.Sprint("$", param.Param+1) })
+
 	want := "UPDATE t SET a = $2::int,  b = ':n' /* :id */ WHERE id = $1 AND a < $2"
 	assert.Equal(t, got, want)
-	if params := statements[0].Params; !slices.Equal(params, []int{1, 0, 1}) {
-		t.Errorf("the parameters take the values %v, want 1, 0 and 1", params)
-	}
+	assert.SliceEqual(t, statements[0].Params, []int{1, 0, 1})
 }
 
 func TestStatementStaysInTheWorkersTransaction(t *testing.T) {
@@ -37,19 +36,22 @@ func TestStatementStaysInTheWorkersTransaction(t *testing.T) {
 		`DELETE FROM "Lockkeeper_Fence"`:       "is reserved",
 	} {
 		_, err := parse(usersql.Syntax{CommittingCalls: true}, text)
-		assert.Contains(t, fmt.Sprint(err), want, text, err)
+		assert.ErrorContains(t, err, want, text)
 	}
-	_, err := parse(usersql.Syntax{SafeCalls: true}, "CALL count_view(:id)", "WITH a AS (SELECT 1) INSERT INTO t SELECT '; COMMIT', 'lockkeeper_fence'")
-	assert.NoError(t, err, "harmless statements are refused")
+
+	_, err := parse(usersql.Syntax{SafeCalls: true}, "CALL count_view(:id)",
+		"WITH a AS (SELECT 1) INSERT INTO t SELECT '; COMMIT', 'lockkeeper_fence'")
+	assert.NoError(t, err, "harmless statements must be accepted")
 }
 
 func TestParseNamesEachWrongStatement(t *testing.T) {
 	_, err := parse(usersql.Syntax{}, "SELECT :views", "SELECT :n", "SELECT ?", "SELECT 'open")
+
 	for _, want := range []string{
 		"statement 1 of sql: there is no value for :views: write one of :id, :n",
 		"statement 3 of sql: the placeholder ? is not supported",
 		"statement 4 of sql: the quote or comment at",
 	} {
-		assert.Contains(t, fmt.Sprint(err), want, err)
+		assert.ErrorContains(t, err, want)
 	}
 }

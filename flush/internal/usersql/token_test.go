@@ -15,6 +15,7 @@ func TestSyntaxDecidesWhatIsAParameter(t *testing.T) {
 		require.NoError(t, err, text)
 		return len(statements[0].Params)
 	}
+
 	for text, syntax := range map[string]usersql.Syntax{
 		"SELECT 1 # :n":           {HashComments: true},
 		"SELECT 1 /* /* */ :n */": {NestedComments: true},
@@ -24,9 +25,8 @@ func TestSyntaxDecidesWhatIsAParameter(t *testing.T) {
 		`SELECT E'\' :n \''`:      {EscapeStrings: true},
 		"SELECT tags[1:n]":        {ArraySlices: true},
 	} {
-		if with, without := countParams(syntax, text), countParams(usersql.Syntax{}, text); with != 0 || without != 1 {
-			t.Errorf("%s has %d parameters with its rule and %d without, want 0 and 1", text, with, without)
-		}
+		assert.Equal(t, countParams(syntax, text), 0, "with the rule", text)
+		assert.Equal(t, countParams(usersql.Syntax{}, text), 1, "without the rule", text)
 	}
 }
 

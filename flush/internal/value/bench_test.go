@@ -1,8 +1,12 @@
 package value
 
-import "testing"
+import (
+	"testing"
 
-// The cost of a value. Text, int64 and bool allocate only the interface.
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
+
+// Text, int64 and bool allocate nothing but the interface value.
 func BenchmarkConvert(b *testing.B) {
 	for _, bench := range []struct{ typ, value string }{
 		{"text", "Grace Hopper of the fourth floor"},
@@ -27,27 +31,27 @@ func BenchmarkConvert(b *testing.B) {
 	}
 }
 
-func TestAllocations(t *testing.T) {
-	for _, test := range []struct {
+func TestConvertAllocatesAtMostOnce(t *testing.T) {
+	for _, tt := range []struct {
 		typ, value string
-		most       float64
+		maxAllocs  float64
 	}{
-		{"text", "Grace Hopper", 1},
-		{"int64", "1234567890123", 1},
-		{"uint64", "1234567890123", 1},
-		{"bool", "TRUE", 0},
-		{"decimal(12,2)", "1234.56", 1},
-		{"date", "2006-01-02", 1},
-		{"uuid", "0123abcd-89ef-4567-8901-abcdef012345", 1},
+		{typ: "text", value: "Grace Hopper", maxAllocs: 1},
+		{typ: "int64", value: "1234567890123", maxAllocs: 1},
+		{typ: "uint64", value: "1234567890123", maxAllocs: 1},
+		{typ: "bool", value: "TRUE", maxAllocs: 0},
+		{typ: "decimal(12,2)", value: "1234.56", maxAllocs: 1},
+		{typ: "date", value: "2006-01-02", maxAllocs: 1},
+		{typ: "uuid", value: "0123abcd-89ef-4567-8901-abcdef012345", maxAllocs: 1},
 	} {
-		typ := parse(t, test.typ)
-		got := testing.AllocsPerRun(100, func() {
-			if _, err := typ.Convert(test.value, Rules{}); err != nil {
-				t.Fatal(err)
-			}
+		t.Run(tt.typ, func(t *testing.T) {
+			typ := parse(t, tt.typ)
+			got := testing.AllocsPerRun(100, func() {
+				if _, err := typ.Convert(tt.value, Rules{}); err != nil {
+					t.Fatal(err)
+				}
+			})
+			assert.LessOrEqual(t, got, tt.maxAllocs)
 		})
-		if got > test.most {
-			t.Errorf("%s: %v allocations, want %v at most", test.typ, got, test.most)
-		}
 	}
 }

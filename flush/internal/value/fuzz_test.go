@@ -10,40 +10,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// FuzzConvert: nothing panics. A value converts to itself again through its text. If a database returns the
-// value of Convert, in any of its forms, FromDB returns an equal value. A key has one
-// spelling.
+// FuzzConvert checks that nothing panics, that each key has exactly one spelling, and that a converted value
+// round-trips through its text and through every form in which a driver may return it.
 func FuzzConvert(f *testing.F) {
-	for _, s := range []string{"", "7", "-0", "9223372036854775807", "18446744073709551615", "12.50", "-1.5e-2", "1e400", "true",
-		"2006-01-02T15:04:05.999999999+01:00", "2006-01-02", "0123abcd-89ef-4567-8901-abcdef012345", "0123ABCD89EF45678901ABCDEF012345",
-		`{"a":["\ud83d\ude00"]}`, "a\x00\xff", "-62135596800", "1700000000123", "1704164645.1234567",
-		"1.7e9", "-0.5", "2006-01-02 15:04", "2006-01-02T15:04:05,5+0100", "2006-01-02 00:00:00"} {
+	for _, s := range []string{
+		"", "7", "-0", "9223372036854775807", "18446744073709551615", "12.50", "-1.5e-2", "1e400", "true",
+		"2006-01-02T15:04:05.999999999+01:00", "2006-01-02", "0123abcd-89ef-4567-8901-abcdef012345",
+		"0123ABCD89EF45678901ABCDEF012345", `{"a":["\ud83d\ude00"]}`, "a\x00\xff", "-62135596800",
+		"1700000000123", "1704164645.1234567", "1.7e9", "-0.5", "2006-01-02 15:04", "2006-01-02T15:04:05,5+0100",
+		"2006-01-02 00:00:00",
+	} {
 		for i := range allTypes {
 			f.Add(uint8(i), s, i%2 == 0)
 		}
 	}
-	f.Fuzz(func(t *testing.T, which uint8, s string, yes bool) {
+
+	f.Fuzz(func(t *testing.T, which uint8, s string, lenient bool) {
 		typ := parse(t, allTypes[int(which)%len(allTypes)])
 		checkKeySpelling(t, typ, s)
-		if _, err := typ.FromDB(s); err == nil && typ.Kind == UUID && len(s) < 32 {
-			t.Errorf("%v reads %q", typ, s)
+		if _, err := typ.FromDB(s); typ.Kind == UUID && len(s) < 32 {
+			assert.Error(t, err, "too short for a UUID", s)
 		}
 		typ.FromDB([]byte(s)) // only for panics
 
-		v, err := typ.Convert(s, Rules{Round: yes, Replace: yes})
+		v, err := typ.Convert(s, Rules{Round: lenient, Replace: lenient})
 		if err != nil {
-			checkReason(t, s, err)
+			assertReadableReason(t, s, err)
 			return
 		}
 		checkForm(t, typ, v)
+
 		text := textOf(typ, v)
-		if again, err := typ.Convert(text, Rules{}); err != nil || !Equal(again, v) {
-			t.Errorf("%v of %q is %s, and of its text %q it is %s, %v", typ, s, Show(v), text, Show(again), err)
-		}
+		again, err := typ.Convert(text, Rules{})
+		assert.NoError(t, err, typ, s)
+		assertValue(t, again, v, typ, s, text)
 		for _, form := range formsInDB(typ, v) {
-			if got, err := typ.FromDB(form); err != nil || !Equal(got, v) {
-				t.Errorf("%v of %q is %s, and from the database's %#v it is %s, %v", typ, s, Show(v), form, Show(got), err)
-			}
+			got, err := typ.FromDB(form)
+			assert.NoError(t, err, typ, s)
+			assertValue(t, got, v, typ, s, form)
 		}
 	})
 }
@@ -78,19 +82,16 @@ func checkForm(t *testing.T, typ Type, v any) {
 	case Bool:
 		_, ok = v.(bool)
 	}
-	assert.True(t, ok, typ, v)
+	assert.True(t, ok, "the value must be in canonical form", typ, v)
 }
 
 // checkKeySpelling checks that Key accepts only the text that PlainText returns for its value.
 func checkKeySpelling(t *testing.T, typ Type, s string) {
 	t.Helper()
 	v, err := typ.Key(s)
-	switch {
-	case err != nil:
-	case !typ.Kind.CanBeKey():
-		t.Errorf("%v can't be in a key, but Key returned %s for %q", typ, Show(v), s)
-	case PlainText(v) != s:
-		t.Errorf("%v makes the key %s of %q: there are two spellings", typ, Show(v), s)
+	if err == nil {
+		assert.True(t, typ.Kind.CanBeKey(), "Key must reject this type", typ, s)
+		assert.Equal(t, PlainText(v), s, typ)
 	}
 }
 
@@ -126,10 +127,10 @@ func textOf(typ Type, v any) string {
 	return "no value"
 }
 
-// countOf writes microseconds as a number of units, with each microseconds in a unit.
-func countOf(micros, each int64, exponent string) string {
-	if micros%each == 0 {
-		return strconv.FormatInt(micros/each, 10)
+// countOf formats microseconds as a number of larger units.
+func countOf(micros, microsPerUnit int64, exponent string) string {
+	if micros%microsPerUnit == 0 {
+		return strconv.FormatInt(micros/microsPerUnit, 10)
 	}
 	return strconv.FormatInt(micros, 10) + exponent
 }

@@ -5,9 +5,10 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestParse(t *testing.T) {
+func TestParseRoundTripsTypeNames(t *testing.T) {
 	for text, want := range map[string]Type{
 		"text":             {Kind: Text},
 		"bytes":            {Kind: Bytes},
@@ -28,23 +29,21 @@ func TestParse(t *testing.T) {
 		"uuid":             {Kind: UUID},
 		"json":             {Kind: JSON},
 	} {
-		got, err := Parse(text)
-		if err != nil || got != want {
-			t.Errorf("Parse(%q) = %#v, %v; want %#v", text, got, err, want)
-			continue
-		}
-		if err := got.Check(); err != nil {
-			t.Errorf("Parse(%q) gives a type that Check refuses: %v", text, err)
-		}
-		if again, err := Parse(got.String()); err != nil || again != want {
-			t.Errorf("%q writes itself as %q, which parses as %#v, %v", text, got, again, err)
-		}
-		plain := strings.ReplaceAll(text, " ", "")
-		assert.Equal(t, got.String(), plain, text, got)
+		t.Run(text, func(t *testing.T) {
+			got, err := Parse(text)
+			require.NoError(t, err)
+			require.Equal(t, got, want)
+			assert.NoError(t, got.Check())
+			assert.Equal(t, got.String(), strings.ReplaceAll(text, " ", ""))
+
+			again, err := Parse(got.String())
+			assert.NoError(t, err)
+			assert.Equal(t, again, want)
+		})
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalidTypeNames(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                       "one of text, bytes",
 		"string":                 "one of text, bytes",
@@ -74,23 +73,22 @@ func TestParseRefuses(t *testing.T) {
 		"timestamp(RFC 3339)":    "or timestamp alone for RFC 3339",
 		strings.Repeat("x", 1e4): "one of text, bytes",
 	} {
-		got, err := Parse(text)
-		if err == nil || !strings.Contains(err.Error(), want) || got != (Type{}) {
-			t.Errorf("Parse(%q) = %#v, %v; want an error with %q", text, got, err, want)
-		} else if len(err.Error()) > 300 {
-			t.Errorf("Parse(%.20q...): an error of %d bytes", text, len(err.Error()))
-		}
+		t.Run(Show(text), func(t *testing.T) {
+			got, err := Parse(text)
+			require.ErrorContains(t, err, want)
+			assert.Equal(t, got, Type{})
+			assert.LessOrEqual(t, len(err.Error()), 300)
+		})
 	}
 }
 
-func TestNamesAreAllKinds(t *testing.T) {
+func TestNamesListsEveryKind(t *testing.T) {
 	for k := Text; k <= JSON; k++ {
-		assert.Contains(t, Names(), k.String(), k)
+		assert.Contains(t, Names(), k.String())
 	}
 }
 
-// No Type that a program can make causes a panic.
-func TestInvalidTypes(t *testing.T) {
+func TestInvalidTypesFailWithoutPanic(t *testing.T) {
 	for _, typ := range []Type{
 		{},
 		{Kind: -1},
@@ -112,10 +110,10 @@ func TestInvalidTypes(t *testing.T) {
 			v, err := typ.FromDB(v)
 			assert.Error(t, err, typ, v)
 		}
-		if again, err := Parse(typ.String()); err == nil {
-			t.Errorf("%#v writes itself as %q, which parses as %v", typ, typ, again)
-		}
+		_, err = Parse(typ.String())
+		assert.Error(t, err, typ)
 	}
+
 	// Fields that a type does not use must be zero. Otherwise == would not compare types.
 	for _, typ := range []Type{
 		{Kind: Text, Precision: 1}, {Kind: Bool, Scale: 1}, {Kind: Date, Unit: Millis},
@@ -123,7 +121,8 @@ func TestInvalidTypes(t *testing.T) {
 	} {
 		assert.Error(t, typ.Check(), typ)
 	}
-	if _, err := Parse(Kind(0).String()); err == nil || Kind(0).CanBeKey() {
-		t.Error("the zero Kind is valid")
-	}
+
+	_, err := Parse(Kind(0).String())
+	assert.Error(t, err)
+	assert.False(t, Kind(0).CanBeKey(), "the zero Kind is invalid")
 }
