@@ -19,42 +19,46 @@ func TestJSONInsideField(t *testing.T) {
 		env.Do("HSET", "product:5", "data", "no JSON")
 		env.Do("HSET", "product:6", "data", `{"SKU": "b"}`)
 		env.Do("HSET", "product:7", "data", `a:1:{s:3:"sku";s:1:"a";}`)
-		s := env.NewSession()
-		env.RunPassWith(s)
+
+		session := env.NewSession()
+		env.RunPassWith(session)
 		env.AssertRows(flushtest.SelectProducts, "1 a 4 hat;2 very name - -;4 - - cap;5 - - -")
 		env.AssertParked("product:3", "JSON")
 		env.AssertParked("product:7", "PHP's serialize")
 		env.AssertParked("product:6", "SKU")
 
 		env.Do("HSET", "product:1", "data", `{"sku": "c"}`)
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		env.AssertRows(flushtest.SelectProducts, "1 c - hat;2 very name - -;4 - - cap;5 - - -")
 		env.AssertNoDifference()
 		env.AssertContains(env.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column stores the whole field data")
 	}, flushtest.Products())
 }
 
-// An optional field with a point in its name stays NULL beside a text that only begins like JSON.
-func TestTextWithABracketIsNoJSON(t *testing.T) {
+// An optional field with a dot in its name stays NULL if its parent field only starts like JSON.
+func TestTextStartingWithBracketIsNotJSON(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = []flush.Column{m.Columns[0], {Name: "name", Field: "data", Type: flush.Text}}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	env.Do("HSET", "product:1", "data", "[Draft] hat")
 	env.Do("HSET", "product:2", "data", "{name} cap")
+
 	env.RunPass()
 	env.AssertRows("SELECT sku, name FROM product ORDER BY id", "- [Draft] hat;- {name} cap")
 }
 
-// A name with a point keeps the digest and the load that it had before fields could have paths.
-func TestFieldWithPointInItsName(t *testing.T) {
+// A dotted field name has the same digest and loads the same way as in releases without field paths.
+func TestDottedFieldNameStaysCompatible(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = m.Columns[:1]
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	env.Do("HSET", "product:1", "data.sku", "a", "data", "{}")
+
 	env.RunPass()
 	env.AssertReply("adfba10e74dfa3600bde", "HGET", "lockkeeper:flush:{players}:digests:product", "product:1")
+
 	env.Do("FLUSHALL")
 	env.Load(flush.LoadOptions{})
 	env.AssertReply("a", "HGET", "product:1", "data.sku")
@@ -80,8 +84,9 @@ func TestWholeHashAsJSON(t *testing.T) {
 			}
 			env.Do(args...)
 		}
-		s := env.NewSession()
-		env.RunPassWith(s)
+
+		session := env.NewSession()
+		env.RunPassWith(session)
 		env.AssertRows("SELECT answers, size FROM form WHERE id < 9", `{"colour":"\"blue\" <b>","size":"4"} 4`)
 		env.AssertParked("form:2", "photo")
 		env.AssertParked("form:3", "not a hash")
@@ -89,7 +94,7 @@ func TestWholeHashAsJSON(t *testing.T) {
 
 		env.Do("HSET", "form:1", "added", "")
 		env.Do("HDEL", "form:1", "colour")
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		env.AssertRows("SELECT answers FROM form WHERE id < 9", `{"added":"","size":"4"}`)
 		env.AssertNoDifference()
 
@@ -103,19 +108,24 @@ func TestWholeHashAsJSON(t *testing.T) {
 func TestJSONOfStreamEntries(t *testing.T) {
 	t.Parallel()
 	for _, take := range []bool{false, true} {
-		env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-			Keys: "events", Source: flush.Streams, Take: take, Table: "event", Create: true, Columns: flushtest.Columns("id text", "sku text data.sku", "fields json ."),
+		t.Run(fmt.Sprint("take=", take), func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+				Keys: "events", Source: flush.Streams, Take: take, Table: "event", Create: true,
+				Columns: flushtest.Columns("id text", "sku text data.sku", "fields json ."),
+			})
+			env.Do("XADD", "events", "1-1", "kind", "sale", "data", `{"sku":"a"}`)
+
+			env.RunPass()
+			env.AssertRows("SELECT id, sku, fields FROM event", `1-1 a {"data":"{\"sku\":\"a\"}","kind":"sale"}`)
 		})
-		env.Do("XADD", "events", "1-1", "kind", "sale", "data", `{"sku":"a"}`)
-		env.RunPass()
-		env.AssertRows("SELECT id, sku, fields FROM event", `1-1 a {"data":"{\"sku\":\"a\"}","kind":"sale"}`)
 	}
 }
 
 func orderLines() flush.Mapping {
 	return flush.Mapping{
 		Keys: "order:{id}", Source: flush.Documents, Each: &flush.Each{Path: "items"}, Follow: true, Table: "line", Create: true,
-		Key: flushtest.Columns("id int64", "sku text"), Columns: flushtest.Columns("n int64", "place int64 position", "buyer text $.buyer.name"),
+		Key:     flushtest.Columns("id int64", "sku text"),
+		Columns: flushtest.Columns("n int64", "place int64 position", "buyer text $.buyer.name"),
 	}
 }
 
@@ -131,10 +141,12 @@ func TestRowForEachElement(t *testing.T) {
 		env.Do("SET", "order:5", `{"items": [{"sku": "a"}, {"sku": "b", "n": "many"}]}`)
 		env.Do("SET", "order:6", `{"n": 1, "items": [{"sku": "a"}]}`)
 		env.Do("SET", "order:7", `{"items": 7}`)
-		p := env.FirstPlan()
-		assert.Equal(t, p.Insert, 2)
-		assert.Equal(t, p.Update, 1)
-		assert.Equal(t, p.Park, 4)
+
+		plan := env.FirstPlan()
+		assert.Equal(t, plan.Insert, 2)
+		assert.Equal(t, plan.Update, 1)
+		assert.Equal(t, plan.Park, 4)
+
 		env.RunPass()
 		env.AssertRows(allOrderLines, "1 a 3 2 Ann;1 b - 1 Ann")
 		env.AssertParked("order:4", "it has no items")
@@ -142,9 +154,10 @@ func TestRowForEachElement(t *testing.T) {
 		env.AssertParked("order:6", "field: $.n")
 		env.AssertParked("order:7", "not an array or map")
 		env.AssertNoDifference()
+
 		env.Exec("UPDATE line SET n = 9 WHERE sku = 'b'")
-		v := env.Verify(flush.VerifyOptions{})["line"]
-		assert.Equal(t, v.Differ, 1, v)
+		report := env.Verify(flush.VerifyOptions{})["line"]
+		assert.Equal(t, report.Differ, 1, report)
 		env.AssertContains(env.Load(flush.LoadOptions{}).Tables[0].Refusal, "only the elements of items")
 	}, orderLines())
 }
@@ -158,18 +171,39 @@ func TestElementsOfEachSource(t *testing.T) {
 		columns []string
 		write   []any
 	}{
-		"a map in a field":      {flush.Hashes, flush.Each{Path: "data.items"}, []string{"sku text name", "n int64 value"}, []any{"HSET", "k", "data", `{"items": {"a": 1, "b": 2}}`}},
-		"names with a pattern":  {flush.Strings, flush.Each{Path: ".", Name: "sku_{sku}"}, []string{"sku text", "n int64"}, []any{"SET", "k", `{"sku_a": {"n": 1}, "sku_b": {"n": 2}}`}},
-		"each field of a hash":  {flush.Hashes, flush.Each{Path: ".", Name: "{sku}", Value: flush.EachJSON}, []string{"sku text", "n int64 value"}, []any{"HSET", "k", "a", "[1]", "b", "[2]"}},
-		"each element of lists": {flush.Lists, flush.Each{Path: "items"}, []string{"sku text $name", "n int64"}, []any{"RPUSH", "k", `{"items": {"a": {"n": 1}}}`, `{"items": "{\"b\": {\"n\": 2}}"}`}},
-		"a stream":              {flush.Streams, flush.Each{Path: "items"}, []string{"sku text .id", "n int64"}, []any{"XADD", "k", "*", "items", `[{"id": "a", "n": 1}, {"id": "b", "n": 2}]`}},
+		"a map in a field": {
+			source: flush.Hashes, each: flush.Each{Path: "data.items"},
+			columns: []string{"sku text name", "n int64 value"},
+			write:   []any{"HSET", "k", "data", `{"items": {"a": 1, "b": 2}}`},
+		},
+		"names with a pattern": {
+			source: flush.Strings, each: flush.Each{Path: ".", Name: "sku_{sku}"},
+			columns: []string{"sku text", "n int64"},
+			write:   []any{"SET", "k", `{"sku_a": {"n": 1}, "sku_b": {"n": 2}}`},
+		},
+		"each field of a hash": {
+			source: flush.Hashes, each: flush.Each{Path: ".", Name: "{sku}", Value: flush.EachJSON},
+			columns: []string{"sku text", "n int64 value"}, write: []any{"HSET", "k", "a", "[1]", "b", "[2]"},
+		},
+		"each element of lists": {
+			source: flush.Lists, each: flush.Each{Path: "items"}, columns: []string{"sku text $name", "n int64"},
+			write: []any{"RPUSH", "k", `{"items": {"a": {"n": 1}}}`, `{"items": "{\"b\": {\"n\": 2}}"}`},
+		},
+		"a stream": {
+			source: flush.Streams, each: flush.Each{Path: "items"}, columns: []string{"sku text .id", "n int64"},
+			write: []any{"XADD", "k", "*", "items", `[{"id": "a", "n": 1}, {"id": "b", "n": 2}]`},
+		},
 	} {
 		for _, take := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", take ", take), func(t *testing.T) {
 				columns := flushtest.Columns(c.columns...)
-				env := flushtest.NewEnv(t, rdb, flush.Mapping{Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1], Columns: columns[1:]})
+				env := flushtest.NewEnv(t, rdb, flush.Mapping{
+					Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1],
+					Columns: columns[1:],
+				})
 				env.Do("FLUSHALL")
 				env.Do(c.write...)
+
 				env.RunPass()
 				env.AssertRows("SELECT sku, n FROM line ORDER BY sku", "a 1;b 2")
 				if c.source != flush.Streams {

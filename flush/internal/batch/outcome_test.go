@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
-func TestMissing(t *testing.T) {
+func TestMissingKeyFollowsPolicy(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for _, tt := range []struct {
@@ -16,11 +16,12 @@ func TestMissing(t *testing.T) {
 			rows    string
 			parked  int
 		}{
-			{"", flush.Stats{Keys: 1, Missing: 1}, "1 Ann -", 0},
-			{flush.Keep, flush.Stats{Keys: 1, Missing: 1}, "1 Ann -", 0},
-			{flush.Park, flush.Stats{Keys: 1, Parked: 1}, "1 Ann -", 1},
-			{flush.Delete, flush.Stats{Keys: 1, Deletes: 1}, "", 0},
+			{missing: "", stats: flush.Stats{Keys: 1, Missing: 1}, rows: "1 Ann -"},
+			{missing: flush.Keep, stats: flush.Stats{Keys: 1, Missing: 1}, rows: "1 Ann -"},
+			{missing: flush.Park, stats: flush.Stats{Keys: 1, Parked: 1}, rows: "1 Ann -", parked: 1},
+			{missing: flush.Delete, stats: flush.Stats{Keys: 1, Deletes: 1}, rows: ""},
 		} {
+			t.Logf("missing: %q", tt.missing)
 			env.Do("FLUSHALL")
 			m := flushtest.Players()
 			m.Missing = tt.missing
@@ -28,8 +29,10 @@ func TestMissing(t *testing.T) {
 			env.AcceptEmpty()
 			env.SetMarked("player:1", "name", "Ann")
 			env.RunPass()
+
 			env.SetMarked("player:1", "name", "Amy")
 			env.Do("DEL", "player:1") // no mark, as if it had expired
+
 			env.AssertStats(env.RunPass(), tt.stats)
 			env.AssertRows(flushtest.SelectPlayers, tt.rows)
 			env.AssertDirtyAndParked(0, tt.parked)

@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestIsReasonWaits(t *testing.T) {
+func TestIsReasonWaitsRecognizesReleasedWording(t *testing.T) {
 	for reason, want := range map[string]bool{
 		"its mapping is paused; the worker writes it when the mapping goes on":    true, // release 0.6
 		"its mapping is paused; the worker writes it when the mapping is resumed": true, // release 0.7

@@ -54,7 +54,9 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			addComment("1-1", 1)
 			env.RunPassWith(session)
 			// The reread then has to get through several batches before it reaches the deferred entry.
-			env.DoMany(2*source.MaxEntries, func(i int) []any { return []any{"XADD", "comments", fmt.Sprint("1-", i+2), "post", 1} })
+			env.DoMany(2*source.MaxEntries, func(i int) []any {
+				return []any{"XADD", "comments", fmt.Sprint("1-", i+2), "post", 1}
+			})
 			env.Do(tc.lastSave...)
 			addComment("8-1", 3) // deferred, because there is no post 3
 			addComment("9-1", 1)

@@ -16,9 +16,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestStreamOnce: an entry is one row, however often it is read, in batches that are smaller than the
-// stream.
-func TestStreamOnce(t *testing.T) {
+// eventStream is the index of the mapping for events:{id} in flushtest.AllSources.
+const eventStream = 8
+
+// Each entry becomes exactly one row, however often it is read. The stream spans several batches.
+func TestStreamEntryIsWrittenOnce(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
 	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
@@ -32,44 +34,48 @@ func TestStreamOnce(t *testing.T) {
 				p.SAdd(t.Context(), env.Keys().Changed, "events:1")
 			})
 		}
-		want := func(n int) { env.AssertRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
+		assertEntries := func(n int) { env.AssertRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
+
 		add(0, n)
-		tap := flushtest.NewHookConn(env)
-		s := env.Begin(env.NewEngine(tap, nil))
-		env.RunPassWith(s)
-		want(n)
+		conn := flushtest.NewHookConn(env)
+		session := env.Begin(env.NewEngine(conn, nil))
+		env.RunPassWith(session)
+		assertEntries(n)
 		env.AssertDirtyAndParked(0, 0)
 
 		// The batch is committed, but the reply of the acknowledgement is lost. Then the cursor is lost too.
 		add(n, n+30)
-		tap.Before = func(now flushtest.Step, _ []string) error {
-			if now == flushtest.StepAck {
+		conn.Before = func(step flushtest.Step, _ []string) error {
+			if step == flushtest.StepAck {
 				return broken
 			}
 			return nil
 		}
-		_, err := s.Pass(t.Context())
+		_, err := session.Pass(t.Context())
 		assert.ErrorIs(t, err, broken)
-		want(n + 30)
-		tap.Before = nil
-		env.RunPassWith(s)
-		want(n + 30)
+		assertEntries(n + 30)
+
+		conn.Before = nil
+		env.RunPassWith(session)
+		assertEntries(n + 30)
+
 		env.Do("DEL", env.Keys().Cursors)
 		add(n+30, n+31)
 		env.RunPassWith(env.NewSession()) // it reads the whole stream again
-		want(n + 31)
+		assertEntries(n + 31)
 		env.AssertDirtyAndParked(0, 0)
-	}, flushtest.AllSources()[8])
+	}, flushtest.AllSources()[eventStream])
 }
 
-// TestBadEntries: entries after one that can't be a row are flushed.
-func TestBadEntries(t *testing.T) {
+// A rejected entry doesn't block the entries after it.
+func TestBadStreamEntriesAreParkedIndividually(t *testing.T) {
 	t.Parallel()
-	m := flushtest.AllSources()[8]
+	m := flushtest.AllSources()[eventStream]
 	m.Create = false
 	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		storetest.Exec(t, env.DB, `CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL,
-			PRIMARY KEY (id, entry), CONSTRAINT good CHECK (n <> 13))`)
+		const columns = "id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, " +
+			"lockkeeper_version BIGINT NOT NULL, PRIMARY KEY (id, entry)"
+		storetest.Exec(t, env.DB, "CREATE TABLE event ("+columns+", CONSTRAINT good CHECK (n <> 13))")
 		add := func(from, to int) {
 			for i := from; i < to; i++ {
 				n := fmt.Sprint(i)
@@ -79,39 +85,42 @@ func TestBadEntries(t *testing.T) {
 				env.DoMarked("events:1", "XADD", fmt.Sprintf("2-%d", i), "n", n)
 			}
 		}
-		s := env.NewSession()
+
+		session := env.NewSession()
 		add(0, 120)
-		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
+		env.AssertStats(env.RunPassWith(session), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
 		env.AssertRows("SELECT count(*) FROM event", "116")
-		list := env.AllParked()
+
+		parked := env.AllParked()
 		var names []string
-		for _, p := range list {
+		for _, p := range parked {
 			names = append(names, p.Name())
 		}
 		got := strings.Join(names, ", ")
 		require.Equal(t, got, "events:1 entry 2-107, events:1 entry 2-13, events:1 entry 2-57, events:1 entry 2-7")
-		assert.Equal(t, list[0].Entry, "2-107")
-		assert.Equal(t, list[0].Key, "events:1")
-		assert.Equal(t, list[0].Column, "n")
-		assert.NotEqual(t, list[1].Code, "")
+		assert.Equal(t, parked[0].Entry, "2-107")
+		assert.Equal(t, parked[0].Key, "events:1")
+		assert.Equal(t, parked[0].Column, "n")
+		assert.NotEqual(t, parked[1].Code, "")
+
 		// The table is repaired, but the entries without a number are not.
 		if env.Database.Kind == sqlfence.SQLite {
 			storetest.Exec(t, env.DB, "ALTER TABLE event RENAME TO old")
-			storetest.Exec(t, env.DB, "CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL, PRIMARY KEY (id, entry))")
+			storetest.Exec(t, env.DB, "CREATE TABLE event ("+columns+")")
 			storetest.Exec(t, env.DB, "INSERT INTO event SELECT * FROM old")
 		} else {
 			storetest.Exec(t, env.DB, "ALTER TABLE event DROP CONSTRAINT good")
 		}
-		n, err := env.NewEngine(env.Conn, nil).RetryParked(t.Context(), list...)
+		n, err := env.NewEngine(env.Conn, nil).RetryParked(t.Context(), parked...)
 		assert.NoError(t, err)
 		assert.GreaterOrEqual(t, n, 1)
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		env.AssertDirtyAndParked(0, 3)
 		env.AssertRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
-		p := env.GetParked("events:1 entry 2-7")
-		assert.Equal(t, p.Attempts, 2, p)
+		assert.Equal(t, env.GetParked("events:1 entry 2-7").Attempts, 2)
+
 		add(120, 130)
-		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 10})
+		env.AssertStats(env.RunPassWith(session), flush.Stats{Keys: 1, Upserts: 10})
 		env.AssertDirtyAndParked(0, 3)
 	}, m)
 }

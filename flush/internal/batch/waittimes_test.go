@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestWaitTimes(t *testing.T) {
+func TestWaitTimesTracksOldestDeferredEntry(t *testing.T) {
 	var times batch.WaitTimes
 	for _, round := range []struct {
 		readAt  int64
@@ -15,15 +15,15 @@ func TestWaitTimes(t *testing.T) {
 		isWhole bool
 		want    int64
 	}{
-		{10, []string{"a"}, true, 0},
-		{20, []string{"a", "b"}, true, 0},
-		{30, []string{"b", "c"}, true, 10},
-		{40, []string{"c"}, true, 20},
-		{50, []string{"d"}, false, 0},
-		{60, []string{"e"}, true, 0}, // the round before may have missed it
-		{70, []string{"f"}, true, 60},
-		{80, []string{""}, true, 0},
-		{90, []string{"g"}, true, 0},
+		{readAt: 10, waiting: []string{"a"}, isWhole: true, want: 0},
+		{readAt: 20, waiting: []string{"a", "b"}, isWhole: true, want: 0},
+		{readAt: 30, waiting: []string{"b", "c"}, isWhole: true, want: 10},
+		{readAt: 40, waiting: []string{"c"}, isWhole: true, want: 20},
+		{readAt: 50, waiting: []string{"d"}, isWhole: false, want: 0},
+		{readAt: 60, waiting: []string{"e"}, isWhole: true, want: 0}, // the round before may have missed it
+		{readAt: 70, waiting: []string{"f"}, isWhole: true, want: 60},
+		{readAt: 80, waiting: []string{""}, isWhole: true, want: 0},
+		{readAt: 90, waiting: []string{"g"}, isWhole: true, want: 0},
 	} {
 		times.AddDeferred(round.readAt, nil)
 		times.AddDeferred(round.readAt+5, round.waiting)

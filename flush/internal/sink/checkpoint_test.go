@@ -6,28 +6,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestCheckpointAdvancesOnlyFromAKnownCommit(t *testing.T) {
 	t.Parallel()
-	onEachSink(t, func(t *testing.T, s *sink.SQL) {
+	forEachSink(t, func(t *testing.T, s *sink.SQL) {
 		for _, step := range []struct {
-			what  string
+			name  string
 			known int64
 			next  dialect.Checkpoint
 			want  error
 		}{
-			{"the first commit", 0, dialect.Checkpoint{Commit: 1, Position: "first"}, nil},
-			{"a commit without a position", 1, dialect.Checkpoint{Commit: 2}, nil},
-			{"the answer to the last commit was lost", 1, dialect.Checkpoint{Commit: 3}, nil},
-			{"an earlier commit arrives late", 1, dialect.Checkpoint{Commit: 2, Position: "late"}, dialect.ErrCheckpointMoved},
-			{"the database lacks a commit", 4, dialect.Checkpoint{Commit: 5, Position: "ahead"}, dialect.ErrCheckpointMoved},
+			{name: "the first commit", known: 0, next: dialect.Checkpoint{Commit: 1, Position: "first"}},
+			{name: "a commit without a position", known: 1, next: dialect.Checkpoint{Commit: 2}},
+			{name: "the response to the last commit was lost", known: 1, next: dialect.Checkpoint{Commit: 3}},
+			{
+				name: "an earlier commit arrives late", known: 1, next: dialect.Checkpoint{Commit: 2, Position: "late"},
+				want: dialect.ErrCheckpointMoved,
+			},
+			{
+				name: "the database lacks a commit", known: 4, next: dialect.Checkpoint{Commit: 5, Position: "ahead"},
+				want: dialect.ErrCheckpointMoved,
+			},
 		} {
 			err := s.AdvanceCheckpoint(t.Context(), "views", step.known, step.next)
-			assert.ErrorIs(t, err, step.want, step.what)
+			assert.ErrorIs(t, err, step.want, step.name)
 		}
-		if got, err := s.ReadCheckpoint(t.Context(), "views"); err != nil || got.Commit != 3 || got.Position != "first" {
-			t.Errorf("the checkpoint is %+v, %v; want the commit 3 and the first position", got, err)
-		}
+
+		got, err := s.ReadCheckpoint(t.Context(), "views")
+		require.NoError(t, err)
+		assert.Equal(t, got.Commit, 3)
+		assert.Equal(t, got.Position, "first")
 	})
 }

@@ -2,7 +2,6 @@ package sink_test
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -10,61 +9,82 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-func TestSinkMigration(t *testing.T) {
+func TestPrintedMigrationMatchesAppliedSchema(t *testing.T) {
 	t.Parallel()
 	other := flushtest.Players()
-	other.Keys, other.Table, other.Create = "x:{id}", "elsewhere", false
+	other.Keys, other.Table = "x:{id}", "elsewhere"
+	other.Create = false
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
 	printed := storetest.OpenFile(t, storetest.NewFile(t))
+
 	storetest.Exec(t, printed, env.Sink.Migration())
-	a, p := env.Database.Schema(t, env.DB), env.Database.Schema(t, printed)
-	assert.Equal(t, a, p)
-	assert.Contains(t, a, "player")
-	assert.NotContains(t, a, "elsewhere")
+	applied := env.Database.Schema(t, env.DB)
+	assert.Equal(t, env.Database.Schema(t, printed), applied)
+	assert.Contains(t, applied, "player")
+	assert.NotContains(t, applied, "elsewhere")
+
 	assert.NoError(t, env.Sink.Migrate(t.Context()))
 	err := env.Sink.CheckTables(t.Context())
 	assert.ErrorContains(t, err, "elsewhere", "without the table that Migrate does not create")
 }
 
-// TestMigrateAtOnce: processes that create the tables at the same time do not fail.
-func TestMigrateAtOnce(t *testing.T) {
+func TestConcurrentMigrationsSucceed(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		var all sync.WaitGroup
+		var migrations sync.WaitGroup
 		for range 8 {
-			all.Go(func() {
+			migrations.Go(func() {
 				assert.NoError(t, env.NewSink(env.Database.Open(t)).Migrate(t.Context()))
 			})
 			_, _ = env.DB.Exec("DROP TABLE IF EXISTS player") // another process may create it at the same time
 		}
-		all.Wait()
+		migrations.Wait()
+
 		assert.NoError(t, errors.Join(env.Sink.Migrate(t.Context()), env.Sink.CheckTables(t.Context())))
 	})
 }
 
-// TestSQLiteTypes: a table that Lockkeeper creates refuses values of other types. It is not STRICT, because
+// A table that Lockkeeper creates rejects values of other types. It is not STRICT, because
 // only SQLite since 3.37 has such tables (https://www.sqlite.org/releaselog/3_37_2.html).
-func TestSQLiteTypes(t *testing.T) {
+func TestCreatedSQLiteTableEnforcesTypes(t *testing.T) {
 	database := storetest.NewDatabase(t, "SQLite")
-	m := flush.Mapping{Keys: "a:{id}", Table: "a", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
-		{Name: "t", Type: flush.Text}, {Name: "b", Type: flush.Bytes}, {Name: "r", Type: flush.Float64}, {Name: "i", Type: flush.Int64}}}
+	m := flush.Mapping{
+		Keys: "a:{id}", Table: "a", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{
+			{Name: "t", Type: flush.Text}, {Name: "b", Type: flush.Bytes},
+			{Name: "r", Type: flush.Float64}, {Name: "i", Type: flush.Int64},
+		},
+	}
 	env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
 	assert.NotContains(t, database.Schema(t, env.DB), "STRICT")
-	for values, good := range map[string]bool{
-		"1, 'x', x'61', 1.5, 9223372036854775807": true, "2, NULL, NULL, NULL, NULL": true, "3, '', x'', 1, -1": true, "4, 5, x'', '1', '7'": true, // numbers are converted, as in a STRICT table
-		"x'61', 'x', x'61', 1.5, 1": false, "11, x'61', x'61', 1.5, 1": false, "12, 'x', 'y', 1.5, 1": false, "13, 'x', 5, 1.5, 1": false,
-		"14, 'x', x'61', 'y', 1": false, "15, 'x', x'61', x'61', 1": false, "16, 'x', x'61', 1.5, 'y'": false, "17, 'x', x'61', 1.5, 1.5": false, "18, 'x', x'61', 1.5, x'61'": false, "19, 'x', x'61', 1.5, 1e300": false,
+
+	for values, accepted := range map[string]bool{
+		"1, 'x', x'61', 1.5, 9223372036854775807": true,
+		"2, NULL, NULL, NULL, NULL":               true,
+		"3, '', x'', 1, -1":                       true,
+		"4, 5, x'', '1', '7'":                     true, // numbers are converted, as in a STRICT table
+		"x'61', 'x', x'61', 1.5, 1":               false,
+		"11, x'61', x'61', 1.5, 1":                false,
+		"12, 'x', 'y', 1.5, 1":                    false,
+		"13, 'x', 5, 1.5, 1":                      false,
+		"14, 'x', x'61', 'y', 1":                  false,
+		"15, 'x', x'61', x'61', 1":                false,
+		"16, 'x', x'61', 1.5, 'y'":                false,
+		"17, 'x', x'61', 1.5, 1.5":                false,
+		"18, 'x', x'61', 1.5, x'61'":              false,
+		"19, 'x', x'61', 1.5, 1e300":              false,
 	} {
 		_, err := env.DB.ExecContext(t.Context(), "INSERT INTO a VALUES ("+values+", 0)")
-		assert.Equal(t, err == nil, good, values, err)
+		assert.Equal(t, err == nil, accepted, values, err)
 	}
 }
 
 // pg_restore adds the keys after all rows: https://www.postgresql.org/docs/current/app-pgdump.html, --section.
-func TestOwnTableWithoutItsKey(t *testing.T) {
+func TestMigrateDetectsMissingPrimaryKey(t *testing.T) {
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.RunPass()
@@ -73,12 +93,12 @@ func TestOwnTableWithoutItsKey(t *testing.T) {
 			if table == "lockkeeper_fence" && !env.Database.IsMySQL() {
 				env.Do("HDEL", env.Keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
 				_, err := env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
-				assert.Contains(t, fmt.Sprint(err), "has no primary key", err)
+				assert.ErrorContains(t, err, "has no primary key")
 			}
-			_, remedy, isNoticed := strings.Cut(fmt.Sprint(env.Sink.Migrate(t.Context())), "and run ")
-			if !isNoticed {
-				t.Fatalf("Migrate has not noticed that %s lacks its key", table)
-			}
+
+			err := env.Sink.Migrate(t.Context())
+			require.ErrorContains(t, err, "and run ", table)
+			_, remedy, _ := strings.Cut(err.Error(), "and run ")
 			env.Exec(remedy)
 			env.RequireNoError(env.Sink.Migrate(t.Context()))
 		}

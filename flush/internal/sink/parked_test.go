@@ -13,31 +13,40 @@ import (
 
 func TestIncrementsForAMissingRowAddUp(t *testing.T) {
 	t.Parallel()
-	m := flush.Mapping{Keys: "stats:{id}", Take: true, Table: "stats", Write: flush.Update, Key: flushtest.Players().Key, Columns: []flush.Column{
-		{Name: "n", Type: flush.Int64, Merge: flush.Add}, {Name: "cost", Type: "decimal(10,2)", Merge: flush.Add},
-		{Name: "top", Type: flush.Int64, Merge: flush.Max}, {Name: "page", Type: flush.Text},
-	}}
+	m := flush.Mapping{
+		Keys: "stats:{id}", Take: true, Table: "stats", Write: flush.Update, Key: flushtest.Players().Key,
+		Columns: []flush.Column{
+			{Name: "n", Type: flush.Int64, Merge: flush.Add}, {Name: "cost", Type: "decimal(10,2)", Merge: flush.Add},
+			{Name: "top", Type: flush.Int64, Merge: flush.Max}, {Name: "page", Type: flush.Text},
+		},
+	}
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		storetest.Exec(t, env.DB, "CREATE TABLE stats (id bigint PRIMARY KEY, n bigint, cost decimal(10,2), top bigint, page varchar(9))")
-		s := env.NewSession()
-		for i, fields := range [][]any{{"n", 1, "top", 9, "page", "a"}, {"n", 2, "cost", "0.25", "top", 3, "page", "b"}, {"n", -7, "cost", "1.5", "page", "c"}} {
+		storetest.Exec(t, env.DB,
+			"CREATE TABLE stats (id bigint PRIMARY KEY, n bigint, cost decimal(10,2), top bigint, page varchar(9))")
+
+		session := env.NewSession()
+		for i, fields := range [][]any{
+			{"n", 1, "top", 9, "page", "a"}, {"n", 2, "cost", "0.25", "top", 3, "page", "b"},
+			{"n", -7, "cost", "1.5", "page", "c"},
+		} {
 			if i == 2 {
-				s = env.NewSession()
+				session = env.NewSession()
 			}
 			env.Do(append([]any{"HSET", "stats:1"}, fields...)...)
-			env.RunPassWith(s)
+			env.RunPassWith(session)
 		}
 		env.AssertDirtyAndParked(0, 1)
 		env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
+
 		storetest.Exec(t, env.DB, "INSERT INTO stats VALUES (1, 10, 1, 5, '')")
 		env.RetryEntries()
-		env.RunPassWith(s)
+		env.RunPassWith(session)
 		env.AssertRows("SELECT n, cost, top, page FROM stats", "6 2.75 9 c")
 		env.AssertDirtyAndParked(0, 0)
 	}, m)
 }
 
-// A repeatingSink wraps the terms of a sink. before runs ahead of two calls of each Write, and between runs after the first.
+// A repeatingSink runs each Write twice. It calls before ahead of the first attempt, and between ahead of the second.
 type repeatingSink struct {
 	*flush.SQL
 	before, between func()
@@ -62,7 +71,7 @@ func (t repeatingTerm) Write(ctx context.Context, number int64, rows []flush.Row
 	return t.Term.Write(ctx, number, rows)
 }
 
-// TestSumThatGrowsAfterItWasReadIsWrittenWhole: the first transaction for it fails, behind a Term of the user's own.
+// The first transaction fails, and a user-defined Term retries it.
 func TestSumThatGrowsAfterItWasReadIsWrittenWhole(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.CounterCases()["added"].Mapping)
@@ -71,11 +80,14 @@ func TestSumThatGrowsAfterItWasReadIsWrittenWhole(t *testing.T) {
 	env.RunPass()
 	storetest.Exec(t, env.DB, "INSERT INTO counts (id, n) VALUES (4, 0)")
 	env.RetryEntries()
-	e, err := flush.New(env.Conn, repeatingSink{env.Sink, func() {
+	growAndReject := func() {
 		storetest.Exec(t, env.DB, "UPDATE lockkeeper_parked SET value = '8'")
 		storetest.Exec(t, env.DB, "CREATE TRIGGER refuse BEFORE UPDATE ON counts BEGIN SELECT RAISE(ABORT, 'no'); END")
-	}, func() { storetest.Exec(t, env.DB, "DROP TRIGGER refuse") }}, env.Config)
+	}
+	accept := func() { storetest.Exec(t, env.DB, "DROP TRIGGER refuse") }
+	engine, err := flush.New(env.Conn, repeatingSink{SQL: env.Sink, before: growAndReject, between: accept}, env.Config)
 	env.RequireNoError(err)
-	env.RunPassWith(env.Begin(e))
+
+	env.RunPassWith(env.Begin(engine))
 	env.AssertRows(flushtest.SelectCounts, "0;0;0;8")
 }

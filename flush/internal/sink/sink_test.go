@@ -2,6 +2,7 @@ package sink_test
 
 import (
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -17,11 +18,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestServerInAnotherLanguage: the code of an error tells its cause. Our own words name a missing table, a
-// missing right and a read-only server.
-func TestServerInAnotherLanguage(t *testing.T) {
+// Errors are recognized by their codes, so the advice for a missing table, a missing privilege and a read-only server
+// doesn't depend on the server's language.
+func TestAdviceIsIndependentOfServerLanguage(t *testing.T) {
 	testcost.Long(t, "the tests that need a database server of their own")
-	for kind, dialect := range map[sqltest.Kind]sqlfence.Dialect{sqltest.MariaDB: sqlfence.MariaDB, sqltest.MySQL: sqlfence.MySQL} {
+	for kind, dialect := range map[sqltest.Kind]sqlfence.Dialect{
+		sqltest.MariaDB: sqlfence.MariaDB, sqltest.MySQL: sqlfence.MySQL,
+	} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind, sqltest.Args("--lc-messages=ru_RU"))
 			serverInAnotherLanguage(t, storetest.Database{Kind: dialect, URL: server.NewDatabase(t)})
@@ -43,59 +46,64 @@ func serverInAnotherLanguage(t *testing.T, database storetest.Database) {
 	require.NoError(t, err)
 	sink.Codes(store.ErrorCode)
 
-	wantError(t, "without the table", sink.Check(t.Context()), "apply the migration")
+	assert.ErrorContains(t, sink.Check(t.Context()), "apply the migration")
+
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
-	wantError(t, "a read-only server", sink.Migrate(t.Context()), "connect to a writable primary, not a replica")
+	assert.ErrorContains(t, sink.Migrate(t.Context()), "connect to a writable primary, not a replica")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
 	require.NoError(t, sink.Migrate(t.Context()))
+
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
 	_, err = sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(1))
-	wantError(t, "a claim on a read-only server", err, "connect to a writable primary, not a replica")
-	wantError(t, "a check of a read-only server", sink.Check(t.Context()), "flush: the database is read-only:")
+	assert.ErrorContains(t, err, "connect to a writable primary, not a replica")
+	assert.ErrorContains(t, sink.Check(t.Context()), "flush: the database is read-only:")
+
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
 	assert.NoError(t, sink.Check(t.Context()))
+
 	storetest.Exec(t, admin, "REVOKE ALL ON "+u.Path[1:]+".* FROM worker")
-	db.SetMaxIdleConns(0) // a session keeps its rights
-	for _, right := range []string{"INSERT", "SELECT"} {
-		storetest.Exec(t, admin, "GRANT "+right+" ON "+u.Path[1:]+".* TO worker")
-		wantError(t, "without a right", sink.Check(t.Context()), "check that the user has SELECT, INSERT and UPDATE")
+	db.SetMaxIdleConns(0) // a session keeps its privileges
+	for _, privilege := range []string{"INSERT", "SELECT"} {
+		storetest.Exec(t, admin, "GRANT "+privilege+" ON "+u.Path[1:]+".* TO worker")
+		assert.ErrorContains(t, sink.Check(t.Context()), "check that the user has SELECT, INSERT and UPDATE")
 	}
 }
 
-func wantError(t *testing.T, what string, err error, want string) {
+func assertPrefix(t testing.TB, got, prefix string) {
 	t.Helper()
-	assert.ErrorContains(t, err, want, what)
-	t.Log(err)
+	if !strings.HasPrefix(got, prefix) {
+		t.Errorf("got %q, want the prefix %q", got, prefix)
+	}
 }
 
-// TestCausesOnPostgres: a database that has become read-only, and a pooler that gives a transaction
-// another session, which lacks its prepared statements.
-func TestCausesOnPostgres(t *testing.T) {
+// The causes are a database that has become read-only, and a pooler that moves a transaction to a session without
+// its prepared statements.
+func TestPostgresErrorsNameTheirCause(t *testing.T) {
 	database := storetest.NewDatabase(t, "PostgreSQL")
 	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t))
 	env.DB.SetMaxOpenConns(1)
-	s := env.NewSession()
+	session := env.NewSession()
 	env.SetMarked("player:1", "points", "1")
-	env.RunPassWith(s)
+	env.RunPassWith(session)
 
 	storetest.Exec(t, env.DB, "SET default_transaction_read_only = on")
 	_, err := env.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
-	wantError(t, "a claim on a read-only database", err, "connect to a writable primary, not a replica")
+	assert.ErrorContains(t, err, "connect to a writable primary, not a replica")
 	storetest.Exec(t, env.DB, "SET default_transaction_read_only = off")
 
 	storetest.Exec(t, env.DB, "DEALLOCATE ALL") // as in another session
 	env.SetMarked("player:1", "points", "2")
-	_, err = s.Pass(t.Context())
-	wantError(t, "without the prepared statements", err, "add ?pooler=true")
+	_, err = session.Pass(t.Context())
+	assert.ErrorContains(t, err, "add ?pooler=true")
 
 	u, _ := url.Parse(database.URL)
 	storetest.Exec(t, env.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
 	_, _, err = store.Open(t.Context(), database.URL)
-	wantError(t, "a read-only database", err, "the database is read-only: connect to the primary")
+	assert.ErrorContains(t, err, "the database is read-only: connect to the primary")
 }
 
-// onEachSink runs a test on each database, with a sink that has only Lockkeeper's own tables.
-func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
+// forEachSink runs a test on each database, with a sink that has only Lockkeeper's own tables.
+func forEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 	t.Helper()
 	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		database.LongTimeouts = true
@@ -111,30 +119,34 @@ func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 
 func TestClaimIsForOneJobAndAsksTheGuardFirst(t *testing.T) {
 	t.Parallel()
-	onEachSink(t, func(t *testing.T, s *sink.SQL) {
+	forEachSink(t, func(t *testing.T, s *sink.SQL) {
 		holders := map[string]*storetest.Holder{"views": storetest.NewHolder(1), "likes": storetest.NewHolder(2)}
 		for job, holder := range holders {
 			_, err := s.Claim(t.Context(), job, holder)
 			require.NoError(t, err)
 		}
+
 		s.Guard = func() error { return store.ErrReplaced }
 		_, err := s.Claim(t.Context(), "views", storetest.NewHolder(3))
+
 		assert.ErrorIs(t, err, store.ErrReplaced)
 		for job, holder := range holders {
-			if row, err := s.Current(t.Context(), job); err != nil || row.Owner != holder.Owner() {
-				t.Errorf("%s has the claim %+v, %v; want that of its first holder", job, row, err)
-			}
+			claim, err := s.Current(t.Context(), job)
+			require.NoError(t, err, job)
+			assert.Equal(t, claim.Owner, holder.Owner(), job)
 		}
 	})
 }
 
 func TestPositionsMoveTogetherOrNotAtAll(t *testing.T) {
 	t.Parallel()
-	onEachSink(t, func(t *testing.T, s *sink.SQL) {
-		if err := s.MovePositions(t.Context(), "views", []dialect.Move{{Slot: 1, To: "a"}, {Slot: 2, To: "a"}}); err != nil {
-			t.Fatal(err)
-		}
-		err := s.MovePositions(t.Context(), "views", []dialect.Move{{Slot: 1, From: "a", To: "b"}, {Slot: 2, From: "stale", To: "b"}})
+	forEachSink(t, func(t *testing.T, s *sink.SQL) {
+		initial := []dialect.Move{{Slot: 1, To: "a"}, {Slot: 2, To: "a"}}
+		require.NoError(t, s.MovePositions(t.Context(), "views", initial))
+
+		partlyStale := []dialect.Move{{Slot: 1, From: "a", To: "b"}, {Slot: 2, From: "stale", To: "b"}}
+		err := s.MovePositions(t.Context(), "views", partlyStale)
+
 		assert.ErrorIs(t, err, dialect.ErrMoved)
 		got, err := s.ReadPositions(t.Context(), "views")
 		require.NoError(t, err)

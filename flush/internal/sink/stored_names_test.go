@@ -17,7 +17,11 @@ func TestStoredNamesAreStable(t *testing.T) {
 	tables, err := dialect.New(sqlfence.SQLite)
 	env.RequireNoError(err)
 	env.RequireNoError(tables.RecordOpenedFields(t.Context(), env.DB, &dialect.Table{Name: "player"}))
-	for _, resource := range []string{"flush:players", "flush-checkpoint:players", "flush-json-fields:player", "lockkeeper: identity of this database"} {
+
+	for _, resource := range []string{
+		"flush:players", "flush-checkpoint:players", "flush-json-fields:player",
+		"lockkeeper: identity of this database",
+	} {
 		env.AssertRows("SELECT resource FROM lockkeeper_fence WHERE resource = '"+resource+"'", resource)
 	}
 	for table, columns := range map[string]string{

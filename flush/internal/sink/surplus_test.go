@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -15,7 +16,8 @@ import (
 func TestRemovedEntryInTableThatIgnoresCase(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Carts()
-	m.Create, m.Key = false, flushtest.Columns("owner text", "sku text")
+	m.Create = false
+	m.Key = flushtest.Columns("owner text", "sku text")
 	flushtest.ForDatabases(t, []string{"SQLite", "MariaDB"}, func(t *testing.T, env *flushtest.Env) {
 		text := "varchar(20) COLLATE utf8mb4_general_ci"
 		if env.Database.Kind == sqlfence.SQLite {
@@ -24,12 +26,13 @@ func TestRemovedEntryInTableThatIgnoresCase(t *testing.T) {
 		env.Exec(fmt.Sprintf("CREATE TABLE cart (owner %s, sku %[1]s, n bigint, PRIMARY KEY (owner, sku))", text),
 			"INSERT INTO cart VALUES ('ann', 'HAT', 1), ('ann', 'gone', 1), ('ANN', 'of another key', 1)")
 		env.Do("HSET", "cart:ann", "hat", 2)
+
 		env.PassUntilIdle(env.NewSession())
 		env.AssertRows(flushtest.SelectCarts, "ann HAT 2;ANN of another key 1")
 	}, m)
 }
 
-// The rows of a table are read in pages of 5,000. The first page ends with digits that the clocks skip, or that they show.
+// Rows are read in pages of 5,000. The first page ends with a valid local time, and then with one that DST skips.
 func TestPagesOfRowsWithLocalTimes(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{
@@ -46,13 +49,12 @@ func TestPagesOfRowsWithLocalTimes(t *testing.T) {
 		for i := range 4999 {
 			values = append(values, time.Unix(int64(i), 0).UTC().Format("('2006-01-02 15:04:05')"))
 		}
-		env.Exec("INSERT INTO slot VALUES "+strings.Join(values, ", "), "INSERT INTO slot VALUES ('2026-03-08 03:10:00'), ('2026-03-08 03:20:00')")
-		if p := env.FirstPlan(); p.Delete != 5001 {
-			t.Errorf("the plan deletes %d rows", p.Delete)
-		}
+		env.Exec("INSERT INTO slot VALUES "+strings.Join(values, ", "),
+			"INSERT INTO slot VALUES ('2026-03-08 03:10:00'), ('2026-03-08 03:20:00')")
+
+		assert.Equal(t, env.FirstPlan().Delete, 5001)
+
 		env.Exec("INSERT INTO slot VALUES ('2026-03-08 02:30:00')")
-		if p := env.FirstPlan(); p.Delete != 5001 {
-			t.Errorf("with a time that the clocks skip, the plan deletes %d rows", p.Delete)
-		}
+		assert.Equal(t, env.FirstPlan().Delete, 5001, "with a time that DST skips")
 	}, m)
 }
