@@ -2,26 +2,50 @@ package draft
 
 import (
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestResolve(t *testing.T) {
-	said, named, doubted := evidence{isFromUser: true}, evidence{isFromName: true}, evidence{isFromUser: true, doubt: "x"}
-	agreed, byChance := evidence{agreeing: 5, byChance: 4}, evidence{agreeing: 4, byChance: 4}
+func TestResolvePicksStrongestEvidence(t *testing.T) {
+	const noWinner = -1
+	explicit := evidence{isFromUser: true}
+	doubted := evidence{isFromUser: true, doubt: "x"}
+	named := evidence{isFromName: true}
+	agreed := evidence{agreeing: 5, byChance: 4}
+	byChance := evidence{agreeing: 4, byChance: 4}
+
 	for _, c := range []struct {
+		name    string
 		options []evidence
-		winner  int // -1 for none
+		winner  int
 	}{
-		{nil, -1}, {[]evidence{{}}, -1}, {[]evidence{byChance}, -1}, {[]evidence{named, named}, -1}, {[]evidence{doubted, named}, -1},
-		{[]evidence{{}, agreed}, 1}, {[]evidence{agreed, named}, 1}, {[]evidence{named, said, agreed}, 1},
+		{name: "no options", winner: noWinner},
+		{name: "no evidence", options: []evidence{{}}, winner: noWinner},
+		{name: "agreement by chance", options: []evidence{byChance}, winner: noWinner},
+		{name: "tie", options: []evidence{named, named}, winner: noWinner},
+		{name: "strongest is in doubt", options: []evidence{doubted, named}, winner: noWinner},
+		{name: "agreement beats nothing", options: []evidence{{}, agreed}, winner: 1},
+		{name: "name beats agreement", options: []evidence{agreed, named}, winner: 1},
+		{name: "user beats everything", options: []evidence{named, explicit, agreed}, winner: 1},
 	} {
-		var options []option[int]
-		for i, e := range c.options {
-			options = append(options, option[int]{value: i, evidence: e})
-		}
-		needed, optional := resolve(choice[int]{options: options, question: "which"}), resolve(choice[int]{options: options})
-		isAsked := needed.verdict == asked && !optional.isWritten()
-		if c.winner < 0 && !isAsked || c.winner >= 0 && (needed.verdict != active || optional.verdict != active || needed.assumed() != c.winner) {
-			t.Errorf("%+v: %+v and %+v, want the winner %d", c.options, needed, optional, c.winner)
-		}
+		t.Run(c.name, func(t *testing.T) {
+			var options []option[int]
+			for i, e := range c.options {
+				options = append(options, option[int]{value: i, evidence: e})
+			}
+
+			required := resolve(choice[int]{options: options, question: "which"})
+			optional := resolve(choice[int]{options: options})
+
+			if c.winner == noWinner {
+				assert.Equal(t, required.verdict, asked)
+				assert.False(t, optional.isWritten(), "an undecided optional setting must be omitted")
+				return
+			}
+			require.Equal(t, required.verdict, active)
+			assert.Equal(t, optional.verdict, active)
+			assert.Equal(t, required.assumed(), c.winner)
+		})
 	}
 }

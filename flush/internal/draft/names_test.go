@@ -1,19 +1,36 @@
 package draft
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestCompareNames(t *testing.T) {
-	for pairs, isSame := range map[string]bool{
-		"views=view_count viewNum=view_count viewCount=view_count likes=likes_count last_seen=last_seen_at user.id=user_id ratings=rating_count":   true,
-		"rating=rating_count score=score_total rating_sum=rating_count views=unique_views name=user_name count=view_count id=user_id user=user_id": false,
+func TestCompareNamesMatchesEquivalentNames(t *testing.T) {
+	for _, tt := range []struct {
+		a, b      string
+		wantMatch bool
+	}{
+		{"views", "view_count", true},
+		{"viewNum", "view_count", true},
+		{"viewCount", "view_count", true},
+		{"likes", "likes_count", true},
+		{"last_seen", "last_seen_at", true},
+		{"user.id", "user_id", true},
+		{"ratings", "rating_count", true},
+		{"rating", "rating_count", false},
+		{"score", "score_total", false},
+		{"rating_sum", "rating_count", false},
+		{"views", "unique_views", false},
+		{"name", "user_name", false},
+		{"count", "view_count", false},
+		{"id", "user_id", false},
+		{"user", "user_id", false},
 	} {
-		for pair := range strings.FieldsSeq(pairs) {
-			if a, b, _ := strings.Cut(pair, "="); compareNames(a, b) > otherName != isSame || compareNames(a, b) != compareNames(b, a) {
-				t.Errorf("%s and %s: want %t", a, b, isSame)
-			}
-		}
+		t.Run(tt.a+" and "+tt.b, func(t *testing.T) {
+			got := compareNames(tt.a, tt.b)
+			assert.Equal(t, got > otherName, tt.wantMatch)
+			assert.Equal(t, compareNames(tt.b, tt.a), got, "the comparison must be symmetric")
+		})
 	}
 }

@@ -7,7 +7,9 @@ import (
 )
 
 func TestScalarQuotesYAMLSyntax(t *testing.T) {
-	for text, want := range map[string]string{"views": "views", "Null": `"Null"`, "a: b # c": `"a: b # c"`, "a\"\\\n": `"a\"\\\n"`} {
+	for text, want := range map[string]string{
+		"views": "views", "Null": `"Null"`, "a: b # c": `"a: b # c"`, "a\"\\\n": `"a\"\\\n"`,
+	} {
 		assert.Equal(t, scalar(text), want, text)
 	}
 }

@@ -11,9 +11,10 @@ import (
 func TestMapKeepsTheOrderAndNil(t *testing.T) {
 	got := lists.Map([]int{3, 1, 2}, strconv.Itoa)
 	assert.SliceEqual(t, got, []string{"3", "1", "2"})
-	if lists.Map(nil, strconv.Itoa) != nil || lists.Map([]int{}, strconv.Itoa) == nil {
-		t.Error("nil and an empty list have become the same, although they differ in JSON")
-	}
+
+	// The difference is visible in JSON.
+	assert.True(t, lists.Map(nil, strconv.Itoa) == nil, "nil must stay nil")
+	assert.True(t, lists.Map([]int{}, strconv.Itoa) != nil, "an empty slice must not become nil")
 }
 
 func TestBestReturnsAllOfTheHighestRank(t *testing.T) {

@@ -2,7 +2,6 @@ package retry_test
 
 import (
 	"fmt"
-	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -11,7 +10,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 var start = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
@@ -52,7 +50,7 @@ func (f *fixture) consumedRow(n int64) *batch.Change {
 	return change
 }
 
-// park commits a transaction that stores row in lockkeeper_parked.
+// park commits a transaction that stores the change in lockkeeper_parked.
 func (f *fixture) park(change *batch.Change) retry.Reason {
 	f.list.RecordCommitted([]batch.Change{*change}, f.now)
 	record, _ := change.ParkedEntry()
@@ -82,9 +80,4 @@ func (f *fixture) admit(changes ...batch.Change) (written int) {
 func reject(change *batch.Change) {
 	change.Refuse(&rows.BadValue{Reason: "rejected"})
 	retry.AllowWhileParked(change)
-}
-
-func check[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	assert.Equal(t, got, want, what)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestAttemptsForMissingParent(t *testing.T) {
@@ -28,6 +29,7 @@ func TestAttemptsForMissingParent(t *testing.T) {
 			f := newFixture()
 			f.route.IgnoresOrder = tt.ignoresOrder
 			f.route.DropsMissingParents = tt.drops
+
 			attempt := 1
 			for ; attempt < unlimited; attempt++ {
 				change := f.consumedRow(1)
@@ -35,14 +37,15 @@ func TestAttemptsForMissingParent(t *testing.T) {
 					break
 				}
 				needsTx := f.list.PostponeForParent(f.batch, &f.plan, change)
-				check(t, "needs a transaction", needsTx, attempt == 1)
+				assert.Equal(t, needsTx, attempt == 1)
 				if needsTx {
 					f.park(change)
 				}
 				f.nextBatch(tt.interval)
 			}
-			check(t, "attempts", attempt, tt.want)
-			check(t, "a newer entry may overtake", f.admit(*f.consumedRow(2)) == 1, tt.ignoresOrder)
+
+			assert.Equal(t, attempt, tt.want)
+			assert.Equal(t, f.admit(*f.consumedRow(2)) == 1, tt.ignoresOrder, "a newer entry may overtake")
 		})
 	}
 }
@@ -58,10 +61,11 @@ func TestWaitForAMappingLeavesAttemptsForTheApplication(t *testing.T) {
 		f.nextBatch(time.Second)
 	}
 
-	check(t, "dirty key retried", f.list.TryWaitForParent(&f.plan, f.dirtyRow(2), batch.RowIsGone, f.now, f.now), true)
+	retried := f.list.TryWaitForParent(&f.plan, f.dirtyRow(2), batch.RowIsGone, f.now, f.now)
+	assert.True(t, retried, "dirty key retried")
 	change := f.consumedRow(1)
 	reject(change)
-	check(t, "retry of the parked entry", f.park(change), retry.Rejected)
+	assert.Equal(t, f.park(change), retry.Rejected, "retry of the parked entry")
 }
 
 func TestMissingParentsTakeTurnsWithNewEntries(t *testing.T) {
@@ -75,7 +79,7 @@ func TestMissingParentsTakeTurnsWithNewEntries(t *testing.T) {
 
 	for _, want := range []int{0, 1} {
 		f.queue.BeginTurn(true)
-		check(t, "due retries", len(f.queue.Due(f.now.Add(time.Second))), want)
+		assert.Len(t, f.queue.Due(f.now.Add(time.Second)), want, "due retries")
 	}
 }
 
@@ -85,9 +89,9 @@ func TestWaitStartsOverForAnotherParent(t *testing.T) {
 	for second, tt := range []struct {
 		parent string
 		want   time.Duration
-	}{{"7", 0}, {"7", 0}, {"8", 2 * time.Second}} {
+	}{{parent: "7"}, {parent: "7"}, {parent: "8", want: 2 * time.Second}} {
 		f.plan.ReadAt = start.Add(time.Duration(second) * time.Second)
 		f.list.RecordChild(&f.plan, change, tt.parent)
-		check(t, "first read with the parent "+tt.parent, f.list.FirstRead(&f.plan, change).Sub(start), tt.want)
+		assert.Equal(t, f.list.FirstRead(&f.plan, change).Sub(start), tt.want, "first read with the parent "+tt.parent)
 	}
 }

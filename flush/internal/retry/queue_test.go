@@ -19,29 +19,41 @@ func TestQueueSchedulesEachReason(t *testing.T) {
 		backlog      int
 		afterRequest retry.Reason
 	}{
-		"locked row":     {(*batch.Change).AwaitRow, retry.LockedRow, time.Second / 2, 1, retry.LockedRow},
-		"missing parent": {(*batch.Change).AwaitParent, retry.MissingParent, time.Second, 1, retry.LockedRow},
-		"rejected":       {reject, retry.Rejected, time.Second, 0, retry.Requested},
-		"paused mapping": {(*batch.Change).AwaitMapping, retry.PausedMapping, 0, 0, retry.PausedMapping},
+		"locked row": {
+			fail: (*batch.Change).AwaitRow, reason: retry.LockedRow, delay: time.Second / 2, backlog: 1,
+			afterRequest: retry.LockedRow,
+		},
+		"missing parent": {
+			fail: (*batch.Change).AwaitParent, reason: retry.MissingParent, delay: time.Second, backlog: 1,
+			afterRequest: retry.LockedRow,
+		},
+		"rejected": {
+			fail: reject, reason: retry.Rejected, delay: time.Second, backlog: 0, afterRequest: retry.Requested,
+		},
+		"paused mapping": {
+			fail: (*batch.Change).AwaitMapping, reason: retry.PausedMapping, delay: 0, backlog: 0,
+			afterRequest: retry.PausedMapping,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture()
 			f.route.IgnoresOrder = true
 			change := f.consumedRow(1)
 			tt.fail(change)
-			check(t, "reason", f.park(change), tt.reason)
+
+			assert.Equal(t, f.park(change), tt.reason)
 			if tt.delay > 0 {
-				check(t, "due before the delay", len(f.nextBatch(tt.delay-time.Millisecond)), 0)
+				assert.Len(t, f.nextBatch(tt.delay-time.Millisecond), 0, "due before the delay")
 			}
-			check(t, "due after the delay", len(f.nextBatch(time.Millisecond)), 1)
-			check(t, "backlog", f.queue.Backlog()["orders"].Entries, tt.backlog)
-			check(t, "due while in flight", len(f.queue.Due(f.now)), 0)
+			assert.Len(t, f.nextBatch(time.Millisecond), 1, "due after the delay")
+			assert.Equal(t, f.queue.Backlog()["orders"].Entries, tt.backlog)
+			assert.Len(t, f.queue.Due(f.now), 0, "due while in flight")
 
 			f.queue.AbandonBatches()
-			check(t, "due after a failed batch", len(f.queue.Due(f.now)), 1)
+			assert.Len(t, f.queue.Due(f.now), 1, "due after a failed batch")
 
 			f.queue.AddRequest(ledger.Request{ID: entryID(1)})
-			check(t, "reason after an operator's request", f.queue.Get(entryID(1)).Reason, tt.afterRequest)
+			assert.Equal(t, f.queue.Get(entryID(1)).Reason, tt.afterRequest, "reason after an operator's request")
 		})
 	}
 }
@@ -55,7 +67,7 @@ func TestReloadKeepsMissingParentReason(t *testing.T) {
 
 	record, _ := change.ParkedEntry()
 	f.queue.AddWaiting(&record, "renamed")
-	check(t, "waits under the new name", f.queue.MappingsWith(retry.MissingParent)["renamed"], true)
+	assert.True(t, f.queue.MappingsWith(retry.MissingParent)["renamed"], "waits under the new name")
 }
 
 func TestEntryBehindAnOrphanHasNoRetryOfItsOwn(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestRejectedRowsGetMaxAttempts(t *testing.T) {
@@ -14,12 +15,14 @@ func TestRejectedRowsGetMaxAttempts(t *testing.T) {
 	f.route.IgnoresOrder = true
 	for attempt := 1; attempt <= retry.MaxAttempts; attempt++ {
 		want := attempt < retry.MaxAttempts
-		check(t, fmt.Sprint("dirty key retried after attempt ", attempt), f.list.CountRejection(f.dirtyRow(2), f.now), want)
+		retried := f.list.CountRejection(f.dirtyRow(2), f.now)
+		assert.Equal(t, retried, want, fmt.Sprint("dirty key retried after attempt ", attempt))
 
 		change := f.consumedRow(1)
 		reject(change)
 		f.park(change)
-		check(t, fmt.Sprint("consumed entry retried after attempt ", attempt), len(f.nextBatch(retry.MinDelay)) == 1, want)
+		due := f.nextBatch(retry.MinDelay)
+		assert.Equal(t, len(due) == 1, want, fmt.Sprint("consumed entry retried after attempt ", attempt))
 	}
 }
 
@@ -27,13 +30,15 @@ func TestRejectedEntryStaysParkedIfOrderMatters(t *testing.T) {
 	f := newFixture()
 	change := f.consumedRow(1)
 	reject(change)
-	check(t, "reason", f.park(change), retry.None)
+
+	assert.Equal(t, f.park(change), retry.None)
 }
 
 func TestManyRejectedRowsBackOffAndAreThrottled(t *testing.T) {
+	const total, quota = 100, 20
 	f := newFixture()
 	var changes []batch.Change
-	for id := range int64(100) {
+	for id := range int64(total) {
 		changes = append(changes, *f.dirtyRow(id))
 	}
 	for range 3 {
@@ -45,16 +50,17 @@ func TestManyRejectedRowsBackOffAndAreThrottled(t *testing.T) {
 		f.now = f.now.Add(delay)
 		return f.list.ChooseRetries(changes, f.now)
 	}
-	check(t, "retries during the backoff", len(chooseAfter(3*time.Second)), 0)
+
+	assert.Len(t, chooseAfter(3*time.Second), 0, "retries during the backoff")
 	names := chooseAfter(time.Second)
-	check(t, "retries after the backoff", len(names), 20)
-	check(t, "admitted rows", f.admit(changes...), 20)
+	assert.Len(t, names, quota, "retries after the backoff")
+	assert.Equal(t, f.admit(changes...), quota, "admitted rows")
 
 	f.list.AdjustQuota(f.batch, names, time.Second, f.now)
-	check(t, "retries during the cooldown", len(chooseAfter(2*time.Second)), 0)
+	assert.Len(t, chooseAfter(2*time.Second), 0, "retries during the cooldown")
 	names = chooseAfter(time.Second)
 
-	f.list.RecordCommitted(changes[:20], f.now)
+	f.list.RecordCommitted(changes[:quota], f.now)
 	f.list.AdjustQuota(f.batch, names, time.Second, f.now)
-	check(t, "retries after a success", len(chooseAfter(time.Second)), 80)
+	assert.Len(t, chooseAfter(time.Second), total-quota, "retries after a success")
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestEntriesForLockedRowStayInOrder(t *testing.T) {
@@ -13,11 +14,12 @@ func TestEntriesForLockedRowStayInOrder(t *testing.T) {
 		skipped.TableResult = batch.Waiting
 		f.park(skipped)
 	}
-	check(t, "another row", f.admit(*f.dirtyRow(2)), 1)
-	check(t, "a newer entry alone", f.admit(*f.consumedRow(2)), 0)
-	check(t, "with a gap", f.admit(*f.consumedRow(0), *f.consumedRow(2)), 1)
-	check(t, "all in order", f.admit(*f.consumedRow(0), *f.consumedRow(1), *f.consumedRow(2)), 3)
+
+	assert.Equal(t, f.admit(*f.dirtyRow(2)), 1, "another row")
+	assert.Equal(t, f.admit(*f.consumedRow(2)), 0, "a newer entry alone")
+	assert.Equal(t, f.admit(*f.consumedRow(0), *f.consumedRow(2)), 1, "with a gap")
+	assert.Equal(t, f.admit(*f.consumedRow(0), *f.consumedRow(1), *f.consumedRow(2)), 3, "all in order")
 
 	f.list.RecordCommitted([]batch.Change{*f.consumedRow(0), *f.consumedRow(1)}, f.now)
-	check(t, "after the older entries are written", f.admit(*f.consumedRow(2)), 1)
+	assert.Equal(t, f.admit(*f.consumedRow(2)), 1, "after the older entries are written")
 }

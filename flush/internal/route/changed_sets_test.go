@@ -6,9 +6,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestMemberOfASetOfChangesStandsForKeys(t *testing.T) {
-	all := routesOf(t, "app:user:{id}", "app:user:{id}:bio", "app:post:{id}")
-	all[0].ChangedSet, all[1].ChangedSet = "dirty", "dirty"
+func TestDirtySetMemberExpandsToKeys(t *testing.T) {
+	routes := routesOf(t, "app:user:{id}", "app:user:{id}:bio", "app:post:{id}")
+	routes[0].ChangedSet, routes[1].ChangedSet = "dirty", "dirty"
+
 	for member, want := range map[string][]string{
 		"7":              {"app:user:7", "app:user:7:bio"},
 		`"7"`:            {"app:user:7", "app:user:7:bio"},
@@ -16,6 +17,6 @@ func TestMemberOfASetOfChangesStandsForKeys(t *testing.T) {
 		"user:7":         {"app:user:7"},
 		"app:post:7":     nil,
 	} {
-		assert.SliceEqual(t, all.KeysOfMember("dirty", member), want, member)
+		assert.SliceEqual(t, routes.KeysOfMember("dirty", member), want, member)
 	}
 }

@@ -11,19 +11,21 @@ import (
 )
 
 // routesOf returns a route for each pattern of keys. The pattern is also its name.
-func routesOf(t *testing.T, patterns ...string) (all route.Routes) {
+func routesOf(t *testing.T, patterns ...string) (routes route.Routes) {
 	t.Helper()
 	for _, text := range patterns {
 		pattern, err := rows.ParsePattern(text)
 		require.NoError(t, err)
-		all = append(all, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: &rows.Mapper{Layout: rows.Layout{Keys: pattern}}})
+		mapper := &rows.Mapper{Layout: rows.Layout{Keys: pattern}}
+		routes = append(routes, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: mapper})
 	}
-	return all
+	return routes
 }
 
-func TestKeyBelongsToTheFirstRouteThatFits(t *testing.T) {
-	all := routesOf(t, "user:{id}", "user:{id}:{day}", "{rest*}")
-	all[0].ChangedSet = "user:dirty"
+func TestKeyBelongsToFirstMatchingRoute(t *testing.T) {
+	routes := routesOf(t, "user:{id}", "user:{id}:{day}", "{rest*}")
+	routes[0].ChangedSet = "user:dirty"
+
 	for key, want := range map[string]string{
 		"user:7":                       "user:{id} 7",
 		"user:7:monday":                "user:{id}:{day} 7 monday",
@@ -33,7 +35,7 @@ func TestKeyBelongsToTheFirstRouteThatFits(t *testing.T) {
 		"{lockkeeper:report}:lk-fence": "",
 	} {
 		got := ""
-		if r, parts := all.Match(key); r != nil {
+		if r, parts := routes.Match(key); r != nil {
 			got = r.Name + " " + strings.Join(parts, " ")
 		}
 		assert.Equal(t, got, want, key)

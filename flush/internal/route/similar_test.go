@@ -16,9 +16,8 @@ func TestAdviceForASimilarKey(t *testing.T) {
 	} {
 		assert.Contains(t, views.AdviseSimilar(key), want, key)
 	}
+
 	for _, key := range []string{"views:7", "reviews:7", "lockkeeper:views:7"} {
-		if got := views.AdviseSimilar(key); got != "" {
-			t.Errorf("the advice for %q is %q, want none", key, got)
-		}
+		assert.Equal(t, views.AdviseSimilar(key), "", key)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestNamesTable(t *testing.T) {
+func TestNamesTableMatchesOnlyWrittenTable(t *testing.T) {
 	for statement, want := range map[string]bool{
 		"INSERT INTO orders(id) VALUES (:id)":           true,
 		"insert ignore into `shop`.`Orders` SET id = 1": true,
@@ -20,7 +20,7 @@ func TestNamesTable(t *testing.T) {
 	}
 }
 
-func TestMayInsertInto(t *testing.T) {
+func TestMayInsertIntoMatchesInsertsAndFunctionCalls(t *testing.T) {
 	for statement, want := range map[string]bool{
 		"INSERT Orders SET id = :id":                  true,
 		"SELECT add_purchase(:id)":                    true,

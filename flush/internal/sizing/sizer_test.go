@@ -12,98 +12,126 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// TestSizerFindsTheSize writes a backlog into a database whose transactions take a fixed time, and a time for each row.
-func TestSizerFindsTheSize(t *testing.T) {
+const (
+	defaultBatch = 500
+	maxBatch     = 5000
+
+	// Whether the user has configured the batch size.
+	configured = true
+	automatic  = false
+)
+
+// newBacklog returns n changes for one mapping.
+func newBacklog(n int) []batch.Change {
+	return slices.Repeat([]batch.Change{{Route: &route.Route{}}}, n)
+}
+
+// The simulated database takes a fixed time per transaction, plus a time per row.
+func TestSizerAdaptsToDatabaseSpeed(t *testing.T) {
 	for name, c := range map[string]struct {
 		fixed, perRow time.Duration
-		leastRows     int // in the last transaction
+		minRows       int // in the last transaction
 		longest       time.Duration
 	}{
-		"fast":                {time.Millisecond, 10 * time.Microsecond, 5000, 250 * time.Millisecond},
-		"slow rows":           {time.Millisecond, 70 * time.Millisecond, 1, 250 * time.Millisecond},
-		"far away":            {120 * time.Millisecond, 10 * time.Microsecond, 2000, 250 * time.Millisecond},
-		"very far away":       {190 * time.Millisecond, 10 * time.Microsecond, 500, 400 * time.Millisecond},
-		"slow for each batch": {time.Second, 10 * time.Microsecond, 5000, 1250 * time.Millisecond},
+		"fast": {
+			fixed: time.Millisecond, perRow: 10 * time.Microsecond, minRows: 5000, longest: 250 * time.Millisecond,
+		},
+		"slow rows": {
+			fixed: time.Millisecond, perRow: 70 * time.Millisecond, minRows: 1, longest: 250 * time.Millisecond,
+		},
+		"far away": {
+			fixed: 120 * time.Millisecond, perRow: 10 * time.Microsecond, minRows: 2000,
+			longest: 250 * time.Millisecond,
+		},
+		"very far away": {
+			fixed: 190 * time.Millisecond, perRow: 10 * time.Microsecond, minRows: 500,
+			longest: 400 * time.Millisecond,
+		},
+		"slow for each batch": {
+			fixed: time.Second, perRow: 10 * time.Microsecond, minRows: 5000, longest: 1250 * time.Millisecond,
+		},
 	} {
-		z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Change, 5000)
-		for i := range backlog {
-			backlog[i].Route = r
-		}
-		n := 0
-		for i := range 60 {
-			n = z.CountFitting(backlog)
-			took := c.fixed + time.Duration(n)*c.perRow
-			if i > 0 && took > c.longest {
-				t.Errorf("%s: transaction %d takes %s", name, i, took)
+		t.Run(name, func(t *testing.T) {
+			sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
+			backlog := newBacklog(maxBatch)
+
+			n := 0
+			for i := range 60 {
+				n = sizer.CountFitting(backlog)
+				took := c.fixed + time.Duration(n)*c.perRow
+				if i > 0 {
+					assert.LessOrEqual(t, took, c.longest, "transaction", i)
+				}
+				sizer.AdjustAfterCommit(backlog[:n], took)
 			}
-			z.AdjustAfterCommit(backlog[:n], took)
-		}
-		if n < c.leastRows {
-			t.Errorf("%s: the last transaction has %d rows, want at least %d", name, n, c.leastRows)
-		}
+
+			assert.GreaterOrEqual(t, n, c.minRows)
+		})
 	}
 }
 
-func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
-	z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Change, 5000)
-	for i := range backlog {
-		backlog[i].Route = r
-	}
-	rng, written := rand.New(rand.NewPCG(1, 2)), 0
-	for range 1000 {
-		n := z.CountFitting(backlog)
-		z.AdjustAfterCommit(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond)
+func TestSizerIgnoresJitter(t *testing.T) {
+	sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
+	backlog := newBacklog(maxBatch)
+	rng := rand.New(rand.NewPCG(1, 2))
+
+	const transactions = 1000
+	written := 0
+	for range transactions {
+		n := sizer.CountFitting(backlog)
+		sizer.AdjustAfterCommit(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond)
 		written += n
 	}
-	if written < 1000*2000 {
-		t.Errorf("a transaction has %d rows on average", written/1000)
-	}
+
+	assert.GreaterOrEqual(t, written/transactions, 2000, "average rows per transaction")
 }
 
 func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
-	z, fast, slow := sizing.NewSizer(500, 5000, false), &route.Route{}, &route.Route{}
+	sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
+	fast, slow := &route.Route{}, &route.Route{}
 	mixed := []batch.Change{{Route: slow}}
 	for range 100 {
 		mixed = append(mixed, batch.Change{Route: fast})
 	}
+
 	for range 50 {
-		z.AdjustAfterCommit(mixed[:z.CountFitting(mixed)], 71*time.Millisecond)
+		sizer.AdjustAfterCommit(mixed[:sizer.CountFitting(mixed)], 71*time.Millisecond)
 	}
+
 	for i := range mixed {
 		mixed[i].Route = slow
 	}
-	if n := z.CountFitting(mixed); n > sizing.FirstRows {
-		t.Errorf("a transaction gets %d rows of 70 ms", n)
-	}
+	assert.LessOrEqual(t, sizer.CountFitting(mixed), sizing.FirstRows, "each of these rows may take 70 ms")
 }
 
-func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
-	z, r, changes := sizing.NewSizer(100, 5000, true), &route.Route{}, make([]batch.Change, 100)
-	for i := range changes {
-		changes[i].Route = r
-	}
-	want := func(when string, n int) {
+func TestConfiguredBatchShrinksOnlyAfterTimeout(t *testing.T) {
+	sizer := sizing.NewSizer(100, maxBatch, configured)
+	changes := newBacklog(100)
+	assertTransactionSize := func(when string, n int) {
 		t.Helper()
-		if got := z.CountFitting(changes); got != n || z.BatchSize() != 100 {
-			t.Errorf("%s: %d rows in a transaction and %d in a batch, want %d and 100", when, got, z.BatchSize(), n)
-		}
+		assert.Equal(t, sizer.CountFitting(changes), n, when)
+		assert.Equal(t, sizer.BatchSize(), 100, when)
 	}
-	z.AdjustAfterCommit(changes[:3], time.Millisecond)
-	z.AdjustAfterCommit(changes, 20*time.Second)
-	z.AdjustAfterBatch(100, true, 20*time.Second)
-	want("after a slow transaction", 100)
-	z.AdjustAfterTimeout(changes, 30*time.Second)
-	z.AdjustAfterCommit(changes[:50], 18*time.Second)
-	want("after a timeout", 50)
-	z.AdjustAfterCommit(changes[:50], time.Second)
-	want("when the database is fast again", 100)
+
+	sizer.AdjustAfterCommit(changes[:3], time.Millisecond)
+	sizer.AdjustAfterCommit(changes, 20*time.Second)
+	sizer.AdjustAfterBatch(100, true, 20*time.Second)
+	assertTransactionSize("after a slow transaction", 100)
+
+	sizer.AdjustAfterTimeout(changes, 30*time.Second)
+	sizer.AdjustAfterCommit(changes[:50], 18*time.Second)
+	assertTransactionSize("after a timeout", 50)
+
+	sizer.AdjustAfterCommit(changes[:50], time.Second)
+	assertTransactionSize("when the database is fast again", 100)
 }
 
-func TestSmallRestJoinsALargeTransaction(t *testing.T) {
-	z := sizing.NewSizer(500, 5000, false)
-	changes := slices.Repeat([]batch.Change{{Route: &route.Route{}}}, 5000)
-	z.AdjustAfterCommit(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
-	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
-		assert.Equal(t, z.CountFitting(changes[:sent]), want, sent)
-	}
+func TestSmallRemainderJoinsLargeTransaction(t *testing.T) {
+	sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
+	changes := newBacklog(maxBatch)
+
+	sizer.AdjustAfterCommit(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
+
+	assert.Equal(t, sizer.CountFitting(changes[:4500]), 4500)
+	assert.Equal(t, sizer.CountFitting(changes), 4000)
 }
