@@ -23,6 +23,7 @@ func BenchmarkBurst(b *testing.B) {
 	if _, err := os.Stat("/proc/self/schedstat"); err != nil {
 		b.Skip("needs Linux's scheduler statistics")
 	}
+
 	for _, kind := range []string{"guarded", "leader"} {
 		b.Run(kind, func(b *testing.B) {
 			var small, large time.Duration
@@ -30,6 +31,7 @@ func BenchmarkBurst(b *testing.B) {
 				small += runBurst(b, 100, kind == "leader")
 				large += runBurst(b, 1000, kind == "leader")
 			}
+
 			b.ReportMetric(0, "ns/op") // mostly the wait for the tick
 			b.ReportMetric(small.Seconds()/float64(b.N), "cpu-s/100-jobs")
 			b.ReportMetric(large.Seconds()/float64(b.N), "cpu-s/1000-jobs")
@@ -47,13 +49,16 @@ func runBurst(b *testing.B, jobs int, isLeader bool) time.Duration {
 	var file strings.Builder
 	file.WriteString("schedule: burst\njobs:\n")
 	for i := range jobs {
-		fmt.Fprintf(&file, "  - {name: j%d, every: %dms, leader: %t, shell: 'echo %[1]d >> ran; sleep 2', on_failure: [touch, alert]}\n", i, due, isLeader)
+		const command = "shell: 'echo %[1]d >> ran; sleep 2', on_failure: [touch, alert]"
+		fmt.Fprintf(&file, "  - {name: j%d, every: %dms, leader: %t, "+command+"}\n", i, due, isLeader)
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		b.Fatal(err)
 	}
-	cmd := exec.CommandContext(b.Context(), cmp.Or(os.Getenv(binarytest.BinaryPath), self), "schedule", "run", "-f", "-", "--redis", server.URL())
+	binary := cmp.Or(os.Getenv(binarytest.BinaryPath), self)
+	cmd := exec.CommandContext(b.Context(), binary, "schedule", "run", "-f", "-", "--redis", server.URL())
 	cmd.Dir = dir
 	cmd.Env = []string{binarytest.AsProgram + "=1", "PATH=" + os.Getenv("PATH")}
 	cmd.Stdin = strings.NewReader(file.String())
@@ -84,6 +89,7 @@ func runBurst(b *testing.B, jobs int, isLeader bool) time.Duration {
 	if err := cmd.Wait(); err != nil {
 		b.Errorf("scheduler: %v", err)
 	}
+
 	ran, _ := os.ReadFile(filepath.Join(dir, "ran")) // missing if nothing ran
 	starts := strings.Fields(string(ran))
 	distinct := make(map[string]bool)
@@ -91,7 +97,8 @@ func runBurst(b *testing.B, jobs int, isLeader bool) time.Duration {
 		distinct[job] = true
 	}
 	if len(starts) != jobs || len(distinct) != jobs || succeeded != jobs {
-		b.Errorf("got %d starts of %d jobs and %d successes in %s of CPU time, want %d of each", len(starts), len(distinct), succeeded, cpu, jobs)
+		b.Errorf("got %d starts of %d jobs and %d successes in %s of CPU time, want %d of each",
+			len(starts), len(distinct), succeeded, cpu, jobs)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "alert")); err == nil {
 		b.Errorf("got an alert with %d jobs, want none", jobs)

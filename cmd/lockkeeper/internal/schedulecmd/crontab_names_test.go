@@ -19,83 +19,95 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// equalLines returns a crontab in which each | is the same line, and each other word sets a variable.
-func equalLines(line, words string) string {
+// identicalLines returns a crontab in which each | in words becomes line, and every other word sets a variable.
+func identicalLines(line, words string) string {
 	return "CRON_TZ=UTC\n" + strings.NewReplacer(" ", "\n", "|", line).Replace(words) + "\n"
 }
 
-// Each case is a series of files, with the job of each line: the same letter is the same job.
-func TestJobsFollowTheirLines(t *testing.T) {
-	for what, steps := range map[string][]string{
-		"lines go":                    {"T=a | T=b | T=c | -> abc", "T=b | T=c | -> bc", "T=c | -> c"},
-		"lines move":                  {"T=a | T=b | T=c | -> abc", "T=c | T=a | T=b | -> cab"},
-		"lines come":                  {"T=a | -> a", "T=b | T=a | -> ba", "T=c | T=b | T=a | -> cba", "T=b | -> b"},
-		"a line comes back":           {"T=a | T=b | -> ab", "T=b | -> b", "T=b | T=a | -> ba"},
-		"a line is replaced":          {"T=a | T=b | -> ab", "T=c | T=b | -> cb", "T=d | -> d"},
-		"a line becomes two others":   {"T=a | -> a", "T=b | T=c | -> bc"},
-		"zones":                       {"| CRON_TZ=Asia/Tokyo | -> ab", "CRON_TZ=Asia/Tokyo | -> b"},
-		"a single line's variables":   {"| -> a", "P=1 | -> a", "P=2 Q=1 | -> a"},
-		"a common variable":           {"P=1 T=a | T=b | -> ab", "P=2 T=b | T=a | -> ba", "T=a | -> a"},
-		"a common variable, and more": {"P=1 T=a | -> a", "P=2 T=b | T=a | -> ba"},
-		"a variable that one lacks":   {"P=1 | X=1 | -> ab", "P=2 | X=1 | -> ab"},
-		"a variable goes with a line": {"T=a | X=1 T=b | T=c | -> abc", "T=c | -> c"},
-		"two variables":               {"T=a U=x | U=y | T=b | U=x | -> abcd", "P=1 T=a U=z | U=y | T=b | U=x | -> ebcd"},
-		"the very same line":          {"P=1 | | -> ab", "P=2 | | | -> abc", "P=2 | -> a"},
+// A crontabRevision is one version of a crontab whose job lines are identical.
+type crontabRevision struct {
+	words string // see identicalLines
+	jobs  string // a letter for each job line; the same letter in two revisions means the same job
+}
 
-		"lines move past variables":      {"T=a | M=1 L=1 T=b | -> ab", "T=b | M=1 L=1 T=a | -> ba"},
-		"zones move past variables":      {"| M=1 L=1 CRON_TZ=Asia/Tokyo | -> ab", "CRON_TZ=Asia/Tokyo | M=1 L=1 CRON_TZ=UTC | -> ba"},
-		"variables move past a line":     {"T=a | M=1 L=1 T=b | -> ab", "M=1 L=1 T=a | -> a"},
-		"a line moves past two values":   {"T=a | M=1 T=b | M=2 T=c | -> abc", "M=1 T=b | M=2 T=c | T=a | -> bca"},
-		"a variable comes between lines": {"P=1 T=a | T=b | -> ab", "P=1 T=a | P=2 T=b | -> ab", "P=3 T=a | T=b | -> ab"},
-		"one of two variables goes":      {"M=1 T=a | M=2 T=b | -> ab", "T=b | -> b"},
-		"one of two variables changes":   {"R=1 T=a | R=2 T=b | -> ab", "R=1 T=c | R=2 T=b | -> cb"},
-		"two variables change partners":  {"R=1 T=a | R=2 T=b | -> ab", "R=1 T=b | R=2 T=a | -> cd"},
-		"a line goes, and another comes": {"R=1 T=a | R=2 T=b | -> ab", "R=2 T=b | -> b", "R=2 T=b | R=1 T=c | -> bc"},
-		"a deleted line has no heir":     {"P=1 T=a | T=b | -> ab", "P=1 T=b | -> b", "P=2 T=b | T=a | -> bc"},
-		"a line is back beside another":  {"T=a | T=b | -> ab", "T=b | -> b", "T=a | T=c | -> ac"},
-		"a line without the variable":    {"| T=a | -> ab", "T=c | T=a | -> cb"},
-		"a second line adds a variable":  {"P=1 | -> a", "P=2 | X=1 | -> ab", "P=3 | -> a"},
-		"the last line's variables":      {"P=1 T=a | T=b | -> ab", "P=2 T=b | -> b", "P=3 T=b | -> b", "P=4 T=b | -> b"},
+func TestJobsFollowTheirLines(t *testing.T) {
+	for name, revisions := range map[string][]crontabRevision{
+		"lines removed":              {{"T=a | T=b | T=c |", "abc"}, {"T=b | T=c |", "bc"}, {"T=c |", "c"}},
+		"lines reordered":            {{"T=a | T=b | T=c |", "abc"}, {"T=c | T=a | T=b |", "cab"}},
+		"lines added":                {{"T=a |", "a"}, {"T=b | T=a |", "ba"}, {"T=c | T=b | T=a |", "cba"}, {"T=b |", "b"}},
+		"line restored":              {{"T=a | T=b |", "ab"}, {"T=b |", "b"}, {"T=b | T=a |", "ba"}},
+		"line replaced":              {{"T=a | T=b |", "ab"}, {"T=c | T=b |", "cb"}, {"T=d |", "d"}},
+		"line replaced by two":       {{"T=a |", "a"}, {"T=b | T=c |", "bc"}},
+		"time zones":                 {{"| CRON_TZ=Asia/Tokyo |", "ab"}, {"CRON_TZ=Asia/Tokyo |", "b"}},
+		"only line edited":           {{"|", "a"}, {"P=1 |", "a"}, {"P=2 Q=1 |", "a"}},
+		"shared variable edited":     {{"P=1 T=a | T=b |", "ab"}, {"P=2 T=b | T=a |", "ba"}, {"T=a |", "a"}},
+		"shared edit and new line":   {{"P=1 T=a |", "a"}, {"P=2 T=b | T=a |", "ba"}},
+		"variable on one line":       {{"P=1 | X=1 |", "ab"}, {"P=2 | X=1 |", "ab"}},
+		"variable removed with line": {{"T=a | X=1 T=b | T=c |", "abc"}, {"T=c |", "c"}},
+		"two variables":              {{"T=a U=x | U=y | T=b | U=x |", "abcd"}, {"P=1 T=a U=z | U=y | T=b | U=x |", "ebcd"}},
+		"exact duplicates":           {{"P=1 | |", "ab"}, {"P=2 | | |", "abc"}, {"P=2 |", "a"}},
+
+		"lines pass variables": {{"T=a | M=1 L=1 T=b |", "ab"}, {"T=b | M=1 L=1 T=a |", "ba"}},
+		"zones pass variables": {
+			{"| M=1 L=1 CRON_TZ=Asia/Tokyo |", "ab"}, {"CRON_TZ=Asia/Tokyo | M=1 L=1 CRON_TZ=UTC |", "ba"},
+		},
+		"variables pass a line":   {{"T=a | M=1 L=1 T=b |", "ab"}, {"M=1 L=1 T=a |", "a"}},
+		"line passes two values":  {{"T=a | M=1 T=b | M=2 T=c |", "abc"}, {"M=1 T=b | M=2 T=c | T=a |", "bca"}},
+		"variable between lines":  {{"P=1 T=a | T=b |", "ab"}, {"P=1 T=a | P=2 T=b |", "ab"}, {"P=3 T=a | T=b |", "ab"}},
+		"one variable removed":    {{"M=1 T=a | M=2 T=b |", "ab"}, {"T=b |", "b"}},
+		"one variable edited":     {{"R=1 T=a | R=2 T=b |", "ab"}, {"R=1 T=c | R=2 T=b |", "cb"}},
+		"variables recombined":    {{"R=1 T=a | R=2 T=b |", "ab"}, {"R=1 T=b | R=2 T=a |", "cd"}},
+		"removal then addition":   {{"R=1 T=a | R=2 T=b |", "ab"}, {"R=2 T=b |", "b"}, {"R=2 T=b | R=1 T=c |", "bc"}},
+		"deleted name not reused": {{"P=1 T=a | T=b |", "ab"}, {"P=1 T=b |", "b"}, {"P=2 T=b | T=a |", "bc"}},
+		"restored with new line":  {{"T=a | T=b |", "ab"}, {"T=b |", "b"}, {"T=a | T=c |", "ac"}},
+		"line without variable":   {{"| T=a |", "ab"}, {"T=c | T=a |", "cb"}},
+		"new line adds variable":  {{"P=1 |", "a"}, {"P=2 | X=1 |", "ab"}, {"P=3 |", "a"}},
+		"last line edited":        {{"P=1 T=a | T=b |", "ab"}, {"P=2 T=b |", "b"}, {"P=3 T=b |", "b"}, {"P=4 T=b |", "b"}},
 	} {
-		for _, start := range []string{"a new schedule", "one of a release", "white space"} {
-			var records jobRecords
-			names := make(map[rune]string)
-			for _, step := range steps {
-				words, want, _ := strings.Cut(step, " -> ")
-				line := "@daily x"
-				if start == "white space" {
-					line += " "
-				}
-				s, err := config.ParseCrontab([]byte(equalLines(line, words)), "f", config.Crontab{Name: "f"})
-				require.NoError(t, err)
-				n := naming{jobs: s.Jobs, stored: make(map[string]bool)}
-				for _, job := range s.Jobs {
-					n.stored[job.Line.NumberedName] = start == "one of a release"
-				}
-				var ofJobs []jobRecord
-				isFirst := records == nil
-				ofJobs, records = n.apply(records)
-				for i, letter := range want {
-					got := ofJobs[i]
-					if isFirst && !got.hasName(s.Jobs[i].Line.NumberedName) {
-						t.Errorf("%s, %s: %+v shares no name with the releases", what, start, got)
-					}
-					if names[letter] == "" {
-						names[letter] = got.Name
-					}
-					for other, name := range names {
-						if (other == letter) != got.hasName(name) {
-							t.Errorf("%s, %s, %s: %c is %+v, and %c was %s", what, start, step, letter, got, other, name)
-						}
-					}
-				}
+		t.Run(name, func(t *testing.T) {
+			const fresh, upgraded = false, true
+			t.Run("new schedule", func(t *testing.T) { assertJobNames(t, "@daily x", fresh, revisions) })
+			t.Run("upgraded schedule", func(t *testing.T) { assertJobNames(t, "@daily x", upgraded, revisions) })
+			t.Run("trailing space", func(t *testing.T) { assertJobNames(t, "@daily x ", fresh, revisions) })
+		})
+	}
+}
+
+// assertJobNames deploys each revision in turn, and checks that every job keeps its own name. If upgraded is set,
+// Redis already has state under the numbered names that older releases use.
+func assertJobNames(t *testing.T, line string, upgraded bool, revisions []crontabRevision) {
+	var records jobRecords
+	names := make(map[rune]string)
+	for _, revision := range revisions {
+		s, err := config.ParseCrontab([]byte(identicalLines(line, revision.words)), "f", config.Crontab{Name: "f"})
+		require.NoError(t, err)
+		n := naming{jobs: s.Jobs, stored: make(map[string]bool)}
+		for _, job := range s.Jobs {
+			n.stored[job.Line.NumberedName] = upgraded
+		}
+		isFirst := records == nil
+
+		var assigned []jobRecord
+		assigned, records = n.apply(records)
+
+		for i, letter := range revision.jobs {
+			got := assigned[i]
+			if isFirst {
+				assert.True(t, got.hasName(s.Jobs[i].Line.NumberedName), "must share a name with older releases", got)
+			}
+			if names[letter] == "" {
+				names[letter] = got.Name
+			}
+			for other, name := range names {
+				note := fmt.Sprintf("%q: does job %c have the name %s of job %c?", revision.words, letter, name, other)
+				assert.Equal(t, got.hasName(name), other == letter, note, got)
 			}
 		}
 	}
 }
 
-// randomFile returns the words for a file with these tasks in a random order. A password above all lines has one of
-// three values, and unrelated variables stand anywhere.
+// randomFile shuffles tasks and returns the words of a crontab that runs them. The file starts with one of three
+// passwords, and has unrelated variables at random positions.
 func randomFile(random *rand.Rand, tasks []int) string {
 	random.Shuffle(len(tasks), func(i, j int) { tasks[i], tasks[j] = tasks[j], tasks[i] })
 	var words []string
@@ -108,39 +120,46 @@ func randomFile(random *rand.Rand, tasks []int) string {
 	return fmt.Sprintf("PASSWORD=%d %s", random.IntN(3), strings.Join(words, " "))
 }
 
-// With each deploy, tasks move, go and come, and the other variables change. Each task keeps a name of its own, also in
-// the processes that still run an earlier file.
+// Each deploy reorders, removes and adds tasks, and changes other variables. Every task keeps its own name, even in
+// schedulers that still run an earlier file.
 func TestJobsFollowTheirLinesThroughRandomDeploys(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var records jobRecords
 		var processes []naming
 		var files []string
-		tasks, nextTask := []int{0, 1, 2}, 3
+		tasks := []int{0, 1, 2}
+		nextTask := len(tasks)
 		nameOf, taskOf := make(map[int]string), make(map[string]int)
+
 		for range 6 {
 			words := randomFile(random, tasks)
 			files = append(files, words)
-			s, err := config.ParseCrontab([]byte(equalLines("@daily x", words)), "f", config.Crontab{Name: "f"})
+			note := fmt.Sprintf("seed %d, files %q", seed, files)
+			s, err := config.ParseCrontab([]byte(identicalLines("@daily x", words)), "f", config.Crontab{Name: "f"})
 			require.NoError(t, err)
+
 			started := naming{jobs: s.Jobs}
 			started.current, records = started.apply(records)
 			for i, task := range tasks {
 				name := started.current[i].Name
-				owner, isUsed := taskOf[name]
-				if isUsed && owner != task || !isUsed && nameOf[task] != "" {
-					t.Fatalf("seed %d: task %d is %s, and the names were %v; files: %q", seed, task, name, nameOf, files)
+				if owner, isUsed := taskOf[name]; isUsed {
+					require.Equal(t, task, owner, "a task took another task's name", note)
+				} else {
+					require.Equal(t, nameOf[task], "", "a task was renamed", note)
 				}
 				nameOf[task], taskOf[name] = name, task
 			}
+
 			processes = append(processes, started)
 			for i, p := range processes {
-				var ofJobs []jobRecord
-				ofJobs, records = p.apply(records)
-				if !slices.EqualFunc(ofJobs, p.current, jobRecord.hasSameNames) {
-					t.Fatalf("seed %d: the process with file %d has other names now; files: %q", seed, i, files)
+				var assigned []jobRecord
+				assigned, records = p.apply(records)
+				if !slices.EqualFunc(assigned, p.current, jobRecord.hasSameNames) {
+					t.Fatalf("scheduler %d: got %+v, want the names of %+v; %s", i, assigned, p.current, note)
 				}
 			}
+
 			tasks = tasks[:1+random.IntN(len(tasks))]
 			for range random.IntN(3) {
 				tasks = append(tasks, nextTask)
@@ -154,142 +173,154 @@ func TestJobsFollowTheirLinesThroughRandomDeploys(t *testing.T) {
 	}
 }
 
-// A taskStage has a crontab with one equal line for each task. A task appends its name and its tick to a file.
-type taskStage struct {
+const thisVersion clitest.Version = ""
+
+const syncRecordsKey = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
+
+// A taskFixture runs crontabs with one identical line per task. A task appends its name and scheduled time to out.
+type taskFixture struct {
 	t          *testing.T
 	server     *redistest.Server
 	times, out string
 }
 
-func newTaskStage(t *testing.T, times string) *taskStage {
-	return &taskStage{t, redistest.Start(t), times, clitest.WriteFile(t, "out", "")}
+func newTaskFixture(t *testing.T, times string) *taskFixture {
+	return &taskFixture{t: t, server: redistest.Start(t), times: times, out: clitest.WriteFile(t, "out", "")}
 }
 
-// args returns a command of schedule for a crontab with a task for each letter.
-func (s *taskStage) args(tasks, command string) []string {
+// args returns the arguments of a schedule subcommand, for a crontab with one task per letter of tasks.
+func (s *taskFixture) args(tasks, command string) []string {
 	var words []string
 	for _, task := range tasks {
 		words = append(words, fmt.Sprintf("TASK=%c |", task))
 	}
-	line := s.times + " echo $TASK $LOCKKEEPER_SCHEDULED >> " + s.out + "; while [ -e " + s.out + ".hold ]; do sleep 0.05; done"
-	file := clitest.WriteFile(s.t, "sync.crontab", equalLines(line, strings.Join(words, " ")))
-	return slices.Concat([]string{"schedule"}, strings.Fields(command), []string{"--crontab", file, "--redis", s.server.URL()})
+	hold := "while [ -e " + s.out + ".hold ]; do sleep 0.05; done"
+	line := s.times + " echo $TASK $LOCKKEEPER_SCHEDULED >> " + s.out + "; " + hold
+	file := clitest.WriteFile(s.t, "sync.crontab", identicalLines(line, strings.Join(words, " ")))
+	return append(strings.Fields("schedule "+command), "--crontab", file, "--redis", s.server.URL())
 }
 
-func (s *taskStage) status(v clitest.Version, tasks string) (found status) {
+func (s *taskFixture) status(v clitest.Version, tasks string) (found status) {
 	s.t.Helper()
 	v.Read(s.t, &found, s.args(tasks, "ls")...)
 	return found
 }
 
-// start starts a process, and waits until Redis has it and its jobs.
-func (s *taskStage) start(v clitest.Version, tasks string) *clitest.Process {
+// start starts a scheduler, and waits until it and its jobs are registered in Redis.
+func (s *taskFixture) start(v clitest.Version, tasks string) *clitest.Process {
 	s.t.Helper()
 	process := v.Start(s.t, s.args(tasks, "run")...)
-	s.awaitAgreement(v, tasks, process)
+	s.waitForMatchingJobs(v, tasks, process)
 	return process
 }
 
-// awaitAgreement waits until a process has the names that schedule ls has for its file.
-func (s *taskStage) awaitAgreement(v clitest.Version, tasks string, process *clitest.Process) {
+// waitForMatchingJobs waits until a scheduler uses the job names that schedule ls shows for its file.
+func (s *taskFixture) waitForMatchingJobs(v clitest.Version, tasks string, process *clitest.Process) {
 	s.t.Helper()
 	redistest.WaitFor(s.t, "the process has the jobs of its file", func() bool {
-		found, agrees := s.status(v, tasks), false
+		found := s.status(v, tasks)
+		agrees := false
 		for _, member := range found.Processes {
 			if strings.HasSuffix(member.Label, fmt.Sprint("/", process.Cmd.Process.Pid)) {
 				agrees = !member.ConfigDiffers
 			}
 		}
 		for _, job := range found.Jobs {
-			agrees = agrees && s.server.Do(s.t, "HEXISTS", "lockkeeper:schedule:{sync/"+job.Name+"}:state", "last") == int64(1)
+			key := "lockkeeper:schedule:{sync/" + job.Name + "}:state"
+			agrees = agrees && s.server.Do(s.t, "HEXISTS", key, "last") == int64(1)
 		}
 		return agrees
 	})
 }
 
 // checkedNames returns the names that schedule check shows.
-func (s *taskStage) checkedNames(v clitest.Version, tasks string) []string {
+func (s *taskFixture) checkedNames(v clitest.Version, tasks string) []string {
 	return regexp.MustCompile(`(?m)^echo-[\w-]+`).FindAllString(v.Program(s.t, s.args(tasks, "check")...).Stdout, -1)
 }
 
-// A pause and a history stay with their task while equal lines go and come.
+// A task keeps its pause state and history while identical lines are removed and added.
 func TestCrontabKeepsNames(t *testing.T) {
 	t.Parallel()
-	s := newTaskStage(t, "0 0 1 1 *")
-	names := s.checkedNames("", "abc")
-	process := s.start("", "abc")
+	s := newTaskFixture(t, "0 0 1 1 *")
+	names := s.checkedNames(thisVersion, "abc")
+	process := s.start(thisVersion, "abc")
 	clitest.Run(t, s.args("abc", "pause --reason retired "+names[0])...).Assert(t, cli.ExitOK, "", "")
 	clitest.Run(t, s.args("abc", "trigger --wait "+names[2])...).Assert(t, cli.ExitOK, "", "")
 	process.Stop()
+
 	for _, tasks := range []string{"bc", "c", "dc"} {
-		s.start("", tasks).Stop()
-		jobs := s.status("", tasks).Jobs
+		s.start(thisVersion, tasks).Stop()
+		jobs := s.status(thisVersion, tasks).Jobs
 		c := jobs[len(jobs)-1]
 		assert.Equal(t, c.Name, names[2], tasks)
 		require.NotEqual(t, c.Succeeded, nil, tasks)
 		assert.Equal(t, jobs[0].Paused, nil, tasks)
 	}
-	clitest.Run(t, s.args("c", "history "+s.checkedNames("", "c")[0])...).Assert(t, cli.ExitOK, " ok ", "")
+
+	clitest.Run(t, s.args("c", "history "+s.checkedNames(thisVersion, "c")[0])...).Assert(t, cli.ExitOK, " ok ", "")
 	clitest.Run(t, s.args("c", "history "+names[0])...).Assert(t, cli.ExitUsage, "", "has no job")
 
-	const key = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
-	clitest.Run(t, "schedule", "forget", "sync/"+names[0], "--yes", "--redis", s.server.URL()).Assert(t, cli.ExitOK, "", "")
-	s.start("", "c").Stop()
-	records := s.server.Do(t, "HGET", key, "jobs").(string)
+	forget := func(name string) clitest.Result {
+		return clitest.Run(t, "schedule", "forget", name, "--yes", "--redis", s.server.URL())
+	}
+	forget("sync/"+names[0]).Assert(t, cli.ExitOK, "", "")
+	s.start(thisVersion, "c").Stop()
+	records := s.server.Do(t, "HGET", syncRecordsKey, "jobs").(string)
 	assert.NotContains(t, records, names[0])
 	assert.Contains(t, records, names[1])
-	clitest.Run(t, "schedule", "forget", "sync", "--yes", "--redis", s.server.URL()).Assert(t, cli.ExitOK, "", "")
-	if s.server.Do(t, "EXISTS", key) != int64(0) {
-		t.Error("the records of a forgotten schedule are left")
-	}
+
+	forget("sync").Assert(t, cli.ExitOK, "", "")
+	assert.False(t, keyExists(t, s.server, syncRecordsKey), "forgetting a schedule must delete its records")
 }
 
-// A process restores records that Redis has lost. If another process was faster, it takes the names of that one, and
-// its running command goes on.
-func TestCrontabAfterALossOfData(t *testing.T) {
-	testcost.Long(t, "the wait for the next look at the records")
+// A scheduler restores the records that Redis has lost. If another scheduler was faster, it adopts that one's names
+// without interrupting its running command.
+func TestCrontabNamesRecoverFromDataLoss(t *testing.T) {
+	testcost.Long(t, "the wait for the next check of the records")
 	t.Parallel()
-	const key = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
-	s := newTaskStage(t, "0 0 1 1 *")
-	s.start("", "b").Stop()
-	name := s.status("", "b").Jobs[0].Name
-	process := s.start("", "ab")
-	s.server.Do(t, "DEL", key)
-	redistest.WaitFor(t, "the records are back", func() bool { return s.server.Do(t, "EXISTS", key) == int64(1) })
-	if got := s.status("", "ab").Jobs[1].Name; got != name {
-		t.Errorf("the job %s is called %s now", name, got)
-	}
+	s := newTaskFixture(t, "0 0 1 1 *")
+	s.start(thisVersion, "b").Stop()
+	name := s.status(thisVersion, "b").Jobs[0].Name
+	process := s.start(thisVersion, "ab")
+
+	s.server.Do(t, "DEL", syncRecordsKey)
+	redistest.WaitFor(t, "the records are restored", func() bool { return keyExists(t, s.server, syncRecordsKey) })
+	assert.Equal(t, s.status(thisVersion, "ab").Jobs[1].Name, name)
 
 	require.NoError(t, os.WriteFile(s.out+".hold", nil, 0o600))
 	clitest.Run(t, s.args("ab", "trigger "+name)...).Assert(t, cli.ExitOK, "", "")
 	redistest.WaitFor(t, "the command runs", func() bool { return clitest.ReadFile(t, s.out) != "" })
-	other := &taskStage{t, redistest.Start(t), s.times, s.out}
-	other.start("", "ab").Stop()
-	s.server.Do(t, "HSET", key, "digest", other.server.Do(t, "HGET", key, "digest").(string), "jobs", other.server.Do(t, "HGET", key, "jobs").(string))
+
+	other := &taskFixture{t: t, server: redistest.Start(t), times: s.times, out: s.out}
+	other.start(thisVersion, "ab").Stop()
+	otherField := func(field string) string { return other.server.Do(t, "HGET", syncRecordsKey, field).(string) }
+	s.server.Do(t, "HSET", syncRecordsKey, "digest", otherField("digest"), "jobs", otherField("jobs"))
 	process.WaitForLog("to match other schedulers")
 	redistest.WaitFor(t, "the job has its new name", func() bool {
-		return s.server.Do(t, "EXISTS", "lockkeeper:schedule:{sync/"+s.checkedNames("", "ab")[1]+"}:state") == int64(1)
+		return keyExists(t, s.server, "lockkeeper:schedule:{sync/"+s.checkedNames(thisVersion, "ab")[1]+"}:state")
 	})
+
 	require.NoError(t, os.Remove(s.out+".hold"))
 	var history string
 	redistest.WaitFor(t, "the command has ended", func() bool {
 		history = clitest.Run(t, "schedule", "history", "sync/"+name, "--json", "--redis", s.server.URL()).Stdout
 		return strings.Contains(history, "outcome")
 	})
-	assert.Contains(t, history, `"ok"`, "the command was ended")
+	assert.Contains(t, history, `"ok"`, "the rename must not terminate the command")
 	process.Stop()
 }
 
-// wantOnce checks that these tasks have run a tick, and that no task has run any tick twice.
-func (s *taskStage) wantOnce(what, tasks string, tick time.Time) {
+// assertRanOnce checks that exactly these tasks ran at a scheduled time, and that no run was duplicated.
+func (s *taskFixture) assertRanOnce(tasks string, tick time.Time) {
 	s.t.Helper()
-	ran, got := slices.Sorted(strings.Lines(clitest.ReadFile(s.t, s.out))), ""
+	ran := slices.Sorted(strings.Lines(clitest.ReadFile(s.t, s.out)))
+	var got string
 	for _, line := range ran {
 		if task, isTick := strings.CutSuffix(line, " "+tick.Format(time.RFC3339)+"\n"); isTick {
 			got += task
 		}
 	}
-	if got != tasks || len(slices.Compact(slices.Clone(ran))) != len(ran) {
-		s.t.Errorf("%s: got %q, want the tasks %s once at %s", what, ran, tasks, tick)
-	}
+
+	assert.Equal(s.t, got, tasks, tick, ran)
+	assertNoRepeats(s.t, ran)
 }

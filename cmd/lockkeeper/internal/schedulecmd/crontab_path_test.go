@@ -1,7 +1,6 @@
 package schedulecmd
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,8 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A folder of the test stands for the machine.
-func TestFindInCron(t *testing.T) {
+// A temporary directory stands in for the root directory.
+func TestFindInCronDetectsLinksAndCopies(t *testing.T) {
 	t.Parallel()
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	require.NoError(t, err)
@@ -23,42 +22,55 @@ func TestFindInCron(t *testing.T) {
 	for _, pattern := range cronFiles {
 		patterns = append(patterns, root+pattern)
 	}
+
 	for path, text := range map[string]string{
-		"/etc/crontab": "@daily root a", "/etc/cron.d/b": "@daily root b", "/etc/cron.d/c~": "@daily root c", "/srv/d": "@daily root d",
-		"/var/spool/cron/crontabs/ann": "# a header\nA=1\n@daily\te\n#@daily f", "/srv/copy": "@daily e\n@daily g", "/srv/moved": "A=1\n@daily f",
+		"/etc/crontab":                 "@daily root a",
+		"/etc/cron.d/b":                "@daily root b",
+		"/etc/cron.d/c~":               "@daily root c",
+		"/srv/d":                       "@daily root d",
+		"/var/spool/cron/crontabs/ann": "# a header\nA=1\n@daily\te\n#@daily f",
+		"/srv/copy":                    "@daily e\n@daily g",
+		"/srv/moved":                   "A=1\n@daily f",
 	} {
-		err = errors.Join(err, os.MkdirAll(filepath.Dir(root+path), 0o700), os.WriteFile(root+path, []byte(text), 0o600))
+		require.NoError(t, os.MkdirAll(filepath.Dir(root+path), 0o700))
+		overwrite(t, root+path, text)
 	}
-	for link, target := range map[string]string{"/srv/link": "../etc/cron.d/b", "/etc/cron.d/link": "../../srv/d", "/srv/folder": "../etc/cron.d"} {
-		err = errors.Join(err, os.Symlink(target, root+link))
-	}
-	require.NoError(t, err)
+	require.NoError(t, os.Symlink("../etc/cron.d/b", root+"/srv/link"))
+	require.NoError(t, os.Symlink("../../srv/d", root+"/etc/cron.d/link"))
+	require.NoError(t, os.Symlink("../etc/cron.d", root+"/srv/folder"))
+
 	for _, tt := range []struct {
 		path, want string
 		isSame     bool
 	}{
-		{"/etc/crontab", "/etc/crontab", true},
-		{"/etc/cron.d/b", "/etc/cron.d/b", true},
-		{"/var/spool/cron/crontabs/ann", "/var/spool/cron/crontabs/ann", true},
-		{"/srv/link", "/etc/cron.d/b", true},
-		{"/srv/folder/b", "/etc/cron.d/b", true},
-		{"/srv/d", "/etc/cron.d/link", true},
-		{"/srv/copy", "/var/spool/cron/crontabs/ann", false},
-		{"/srv/moved", "", false},
-		{"/etc/cron.d/c~", "", false},
+		{path: "/etc/crontab", want: "/etc/crontab", isSame: true},
+		{path: "/etc/cron.d/b", want: "/etc/cron.d/b", isSame: true},
+		{path: "/var/spool/cron/crontabs/ann", want: "/var/spool/cron/crontabs/ann", isSame: true},
+		{path: "/srv/link", want: "/etc/cron.d/b", isSame: true},
+		{path: "/srv/folder/b", want: "/etc/cron.d/b", isSame: true},
+		{path: "/srv/d", want: "/etc/cron.d/link", isSame: true},
+		{path: "/srv/copy", want: "/var/spool/cron/crontabs/ann"},
+		{path: "/srv/moved"},
+		{path: "/etc/cron.d/c~"},
 	} {
-		got, isSame := findInCron(patterns, root+tt.path, []byte(clitest.ReadFile(t, root+tt.path)))
-		if strings.TrimPrefix(got, root) != tt.want || isSame != tt.isSame {
-			t.Errorf("%s: %q, %t; want %q, %t", tt.path, got, isSame, tt.want, tt.isSame)
-		}
+		t.Run(tt.path, func(t *testing.T) {
+			got, isSame := findInCron(patterns, root+tt.path, []byte(clitest.ReadFile(t, root+tt.path)))
+
+			assert.Equal(t, strings.TrimPrefix(got, root), tt.want)
+			assert.Equal(t, isSame, tt.isSame)
+		})
 	}
-	if got, isSame := findInCron(patterns, "", []byte("@daily e\n")); got == "" || isSame {
-		t.Errorf("crontab -l as standard input: %q, %t", got, isSame)
-	}
+
+	t.Run("crontab -l on standard input", func(t *testing.T) {
+		got, isSame := findInCron(patterns, "", []byte("@daily e\n"))
+
+		assert.NotEqual(t, got, "")
+		assert.False(t, isSame, "standard input is only a copy")
+	})
 }
 
-// Whoever follows the warning keeps the names of the schedule and of its jobs, and gets no warning any more.
-// The program runs with an /etc and a spool of its own.
+// Following the warning's advice removes the warning, and keeps the names of the schedule and its jobs. The program
+// runs with a private /etc and /var/spool.
 func TestMoveCrontabAwayFromCron(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("unshare", "--mount", "true").CombinedOutput(); err != nil {
@@ -68,19 +80,35 @@ func TestMoveCrontabAwayFromCron(t *testing.T) {
 mkdir -p /etc/lockkeeper "${1%/*}"; echo "$2" >"$1"
 "$0" schedule check --crontab "$1"; echo ----
 mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
+
 	for _, tt := range []struct{ path, line, moved, flag, more string }{
-		{"/etc/cron.d/reports", "@yearly root report", "/etc/lockkeeper/reports.crontab", " --crontab-users", ""},
-		{"/etc/crontab", "@yearly root report", "/etc/lockkeeper/crontab.crontab", " --crontab-users", ""},
-		{"/var/spool/cron/crontabs/ann", "@yearly report", "/etc/lockkeeper/ann.crontab", "", ". Then run lockkeeper as the user ann, since the new place names no user"},
+		{
+			path: "/etc/cron.d/reports", line: "@yearly root report",
+			moved: "/etc/lockkeeper/reports.crontab", flag: " --crontab-users",
+		},
+		{
+			path: "/etc/crontab", line: "@yearly root report",
+			moved: "/etc/lockkeeper/crontab.crontab", flag: " --crontab-users",
+		},
+		{
+			path: "/var/spool/cron/crontabs/ann", line: "@yearly report",
+			moved: "/etc/lockkeeper/ann.crontab",
+			more:  ". Then run lockkeeper as the user ann, since the new place names no user",
+		},
 	} {
-		program := clitest.Command(t, []string{"TZ=UTC"})
-		cmd := exec.Command("unshare", "--mount", "sh", "-c", script, program.Path, tt.path, tt.line, tt.moved, tt.flag)
-		cmd.Env = program.Env
-		r := clitest.RunCommand(t, cmd)
-		note := "note: " + tt.path + ": cron also runs " + tt.path + ", on each machine and without a lock, so jobs run twice. " +
-			"Move the file to " + tt.moved + ", and use --crontab " + tt.moved + tt.flag + tt.more + "\n"
-		r.Assert(t, cli.ExitOK, note, "")
-		before, after, _ := strings.Cut(strings.NewReplacer(note, "", "  as     ann\n", "").Replace(r.Stdout), "----\n")
-		assert.Equal(t, before, after, "before the move")
+		t.Run(tt.path, func(t *testing.T) {
+			program := clitest.Command(t, []string{"TZ=UTC"})
+			cmd := exec.Command("unshare", "--mount", "sh", "-c", script, program.Path, tt.path, tt.line, tt.moved, tt.flag)
+			cmd.Env = program.Env
+
+			r := clitest.RunCommand(t, cmd)
+
+			note := "note: " + tt.path + ": cron also runs " + tt.path +
+				", on each machine and without a lock, so jobs run twice. " +
+				"Move the file to " + tt.moved + ", and use --crontab " + tt.moved + tt.flag + tt.more + "\n"
+			r.Assert(t, cli.ExitOK, note, "")
+			before, after, _ := strings.Cut(strings.NewReplacer(note, "", "  as     ann\n", "").Replace(r.Stdout), "----\n")
+			assert.Equal(t, after, before)
+		})
 	}
 }

@@ -21,28 +21,33 @@ import (
 
 func TestUpgradeCrontab(t *testing.T) { clitest.Upgrade(t, testMixedCrontab) }
 
-// testMixedCrontab: lines with and without white space at the end run each tick once, while a release and this
-// version work side by side. The test waits for the next full minute.
+// While an older release and this version run side by side, lines with and without trailing whitespace run once per
+// scheduled time. The test waits for the next full minute.
 func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 	release := first + second // the other one is ""
 	if !strings.Contains(release.Program(t, "schedule", "run", "--help").Stdout, "--crontab") {
 		return // this release has no crontabs
 	}
+
 	const lines = 12
-	server, out := redistest.Start(t), clitest.WriteFile(t, "out", "")
+	server := redistest.Start(t)
+	out := clitest.WriteFile(t, "out", "")
 	text := "CRON_TZ=UTC\n"
 	for i := range lines {
-		text += fmt.Sprintf("* * * * * echo %d $LOCKKEEPER_SCHEDULED >> %s%s\n", i, out, []string{"", " ", "\t", "  "}[i%4])
+		trailingSpace := []string{"", " ", "\t", "  "}[i%4]
+		text += fmt.Sprintf("* * * * * echo %d $LOCKKEEPER_SCHEDULED >> %s%s\n", i, out, trailingSpace)
 	}
 	file := clitest.WriteFile(t, "pay.crontab", text)
 	args := func(verb string) []string {
 		return []string{"schedule", verb, "--crontab", file, "--redis", server.URL()}
 	}
 
-	check, names := clitest.Run(t, args("check")...), regexp.MustCompile(`(?m)^echo-\w+`).FindAllString(release.Program(t, args("check")...).Stdout, -1)
-	hashesSpace, allNames := strings.HasSuffix(string(release), "e4841e22bb9a"), lines
+	check := clitest.Run(t, args("check")...)
+	names := regexp.MustCompile(`(?m)^echo-\w+`).FindAllString(release.Program(t, args("check")...).Stdout, -1)
+	hashesSpace := strings.HasSuffix(string(release), "e4841e22bb9a")
+	allNames := lines
 	if hashesSpace {
-		allNames += lines * 3 / 4
+		allNames += lines * 3 / 4 // each line with trailing whitespace has a second name
 	}
 	for i, name := range names {
 		if i%4 == 0 || !hashesSpace {
@@ -58,6 +63,7 @@ func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 		keys, _ := rdb.Keys(t.Context(), "*:state").Result()
 		return len(keys) == allNames
 	})
+
 	tick := time.Now().Truncate(time.Minute).Add(time.Minute).UTC()
 	time.Sleep(time.Until(tick))
 	for _, v := range []clitest.Version{first, second} {
@@ -68,11 +74,12 @@ func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 	for _, process := range processes {
 		process.Stop()
 	}
+
 	ran := slices.Sorted(strings.Lines(clitest.ReadFile(t, out)))
-	assert.Len(t, slices.Compact(slices.Clone(ran)), len(ran), "a tick has run twice", ran)
+	assertNoRepeats(t, ran)
 	for i := range lines {
 		if want := strconv.Itoa(i) + " " + tick.Format(time.RFC3339) + "\n"; !slices.Contains(ran, want) {
-			t.Errorf("%q has not run, but %q", want, ran)
+			t.Errorf("got runs %q, want them to include %q", ran, want)
 		}
 	}
 }
@@ -82,8 +89,8 @@ func TestUpgradeEqualLines(t *testing.T) {
 	clitest.Upgrade(t, testMixedEqualLines)
 }
 
-// testMixedEqualLines: older releases number equal lines by their position. Beside them, each task runs each tick once,
-// and keeps its pause and its history. The test waits for the next full minute.
+// Older releases number identical lines by position. Alongside them, each task runs once per scheduled time, and
+// keeps its pause state and history. The test waits for the next full minute.
 func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	release := first + second // the other one is ""
 	if !strings.Contains(release.Program(t, "schedule", "run", "--help").Stdout, "--crontab") {
@@ -92,10 +99,13 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	if !release.IsBefore("fea1057bde3a") {
 		return // this release names the lines as this version does
 	}
-	same, different, edited := newTaskStage(t, "* * * * *"), newTaskStage(t, "* * * * *"), newTaskStage(t, "* * * * *")
-	for _, s := range []*taskStage{different, edited} {
+
+	same := newTaskFixture(t, "* * * * *")
+	different := newTaskFixture(t, "* * * * *")
+	edited := newTaskFixture(t, "* * * * *")
+	for _, s := range []*taskFixture{different, edited} {
 		s.start(first, "abc").Stop()
-		s.start("", "abc").Stop()
+		s.start(thisVersion, "abc").Stop()
 	}
 
 	// Both versions have the same file.
@@ -104,44 +114,52 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	first.Program(t, same.args("abc", "pause --reason retired "+names[0])...).Assert(t, cli.ExitOK, "", "")
 	first.Program(t, same.args("abc", "trigger --wait "+names[1])...).Assert(t, cli.ExitOK, "", "")
 	processes = append(processes, same.start(second, "abc"))
-	redistest.WaitFor(t, "both versions have the pause", func() bool { return same.status(second, "abc").Jobs[0].Paused != nil })
-	if jobs := same.status("", "abc").Jobs; jobs[1].Name != names[1] || jobs[1].Succeeded == nil {
-		t.Errorf("the job %s has lost its name or its history: %+v", names[1], jobs[1])
-	}
-	if r := release.Program(t, "ls", "--redis", same.server.URL()); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "crontab") {
-		t.Errorf("the release takes the records for a lock: %+v", r)
-	}
+	redistest.WaitFor(t, "both versions see the pause", func() bool {
+		return same.status(second, "abc").Jobs[0].Paused != nil
+	})
 
-	// The first line is gone on the machine of this version, and then on both.
-	processes = append(processes, different.start(release, "abc"), different.start("", "bc"))
-	follower := edited.start("", "bc")
+	job := same.status(thisVersion, "abc").Jobs[1]
+	assert.Equal(t, job.Name, names[1])
+	assert.NotEqual(t, job.Succeeded, nil, "the job must keep its history")
+	r := release.Program(t, "ls", "--redis", same.server.URL())
+	assert.Equal(t, r.Code, cli.ExitOK, r.Stderr)
+	assert.NotContains(t, r.Stdout, "crontab", "the release must not list the records as a lock")
+
+	// The first line is removed on this version's host only (different), or on both hosts (edited).
+	processes = append(processes, different.start(release, "abc"), different.start(thisVersion, "bc"))
+	follower := edited.start(thisVersion, "bc")
 	processes = append(processes, follower, edited.start(release, "bc"))
 	follower.WaitForLog("to match other schedulers")
-	edited.awaitAgreement("", "bc", follower)
-	for _, s := range []*taskStage{same, different, edited} { // a tick may have come before all was ready
+	edited.waitForMatchingJobs(thisVersion, "bc", follower)
+	for _, s := range []*taskFixture{same, different, edited} { // jobs may have run during the setup
 		require.NoError(t, os.Truncate(s.out, 0))
 	}
 
 	tick := time.Now().Add(time.Second).Truncate(time.Minute).Add(time.Minute).UTC()
 	time.Sleep(time.Until(tick))
 	redistest.WaitFor(t, "all have finished the tick", func() bool {
-		return hasFinished(t, "", same.args("bc", "ls"), tick) &&
-			hasFinished(t, "", different.args("bc", "ls"), tick) && hasFinished(t, release, different.args("abc", "ls"), tick) &&
-			hasFinished(t, "", edited.args("bc", "ls"), tick) && hasFinished(t, release, edited.args("bc", "ls"), tick)
+		return hasFinished(t, thisVersion, same.args("bc", "ls"), tick) &&
+			hasFinished(t, thisVersion, different.args("bc", "ls"), tick) &&
+			hasFinished(t, release, different.args("abc", "ls"), tick) &&
+			hasFinished(t, thisVersion, edited.args("bc", "ls"), tick) &&
+			hasFinished(t, release, edited.args("bc", "ls"), tick)
 	})
 	for _, process := range processes {
 		process.Stop()
 	}
-	same.wantOnce("the same file", "bc", tick)
-	different.wantOnce("different files", "abc", tick)
-	edited.wantOnce("an edited file", "bc", tick)
+
+	same.assertRanOnce("bc", tick)
+	different.assertRanOnce("abc", tick)
+	edited.assertRanOnce("bc", tick)
 }
 
-// hasFinished reports whether all jobs that a version knows have ended a tick well.
+// hasFinished reports whether every job that a version lists has succeeded for this scheduled time or a later one.
 func hasFinished(t *testing.T, v clitest.Version, ls []string, tick time.Time) bool {
 	t.Helper()
 	var s status
 	r := v.Program(t, append(ls, "--json")...)
 	require.NoError(t, json.Unmarshal([]byte(r.Stdout), &s), r)
-	return !slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Succeeded == nil || j.Succeeded.Scheduled.Before(tick) })
+	return !slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool {
+		return j.Succeeded == nil || j.Succeeded.Scheduled.Before(tick)
+	})
 }

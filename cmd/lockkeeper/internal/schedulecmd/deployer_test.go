@@ -23,22 +23,26 @@ func overwrite(t *testing.T, path, text string) {
 
 func TestReloadLetsARunFinish(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, quiet+"  - {name: export, every: 100000h, shell: 'echo begun >> OUT; until [ -e OUT.go ]; do sleep 0.05; done; echo v1 >> OUT'}\n")
+	const script = "echo begun >> OUT; until [ -e OUT.go ]; do sleep 0.05; done; echo v1 >> OUT"
+	f := newFleet(t, quietJob+"  - {name: export, every: 100000h, shell: '"+script+"'}\n")
 	process := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
-	f.sees(process)
+	f.waitForScheduler(process)
 	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
-	f.writes("begun")
+	f.waitForOutput("begun")
 
-	overwrite(t, f.file, clitest.ReadFile(t, f.with("  - {name: export, every: 100000h, leader: true, shell: 'echo v2 >> OUT'}\n")))
+	v2 := f.writeConfig("  - {name: export, every: 100000h, leader: true, shell: 'echo v2 >> OUT'}\n")
+	overwrite(t, f.file, clitest.ReadFile(t, v2))
 	process.SendSignal(syscall.SIGHUP)
 	process.WaitForLog("msg=reloaded schedule=nightly jobs=1")
-	f.until("one scheduler has the new file", func(s *status) bool { return len(s.Processes) == 1 && !s.Processes[0].ConfigDiffers })
+	f.waitForStatus("one scheduler has the new file", func(s *status) bool {
+		return len(s.Processes) == 1 && !s.Processes[0].ConfigDiffers
+	})
 	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
-	overwrite(t, f.out+".go", "")
+	f.touch(".go")
 
-	process.WaitForMetrics(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
-	got := f.written()
-	assert.SliceEqual(t, got, []string{"begun", "v1", "v2"})
+	process.WaitForMetrics(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`,
+		`lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
+	assert.SliceEqual(t, f.outputLines(), []string{"begun", "v1", "v2"})
 	_, body := process.Get("/metrics")
 	assert.NotContains(t, body, "quiet", "the removed job still has metrics")
 	process.Stop()
@@ -46,53 +50,64 @@ func TestReloadLetsARunFinish(t *testing.T) {
 
 func TestFailedReloadKeepsTheOldJobs(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, quiet)
+	f := newFleet(t, quietJob)
 	valid := clitest.ReadFile(t, f.file)
 	validCopy := clitest.WriteFile(t, "copy.yaml", valid)
 	process := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
-	f.sees(process)
+	f.waitForScheduler(process)
 	process.WaitForMetrics(reloadOK + "1")
-	wantRejected := func(message string) {
+
+	assertRejected := func(message string) {
 		t.Helper()
 		process.SendSignal(syscall.SIGHUP)
 		process.WaitForLog(message)
 		process.WaitForMetrics(reloadOK + "0")
-		clitest.Run(t, "schedule", "trigger", "nightly/quiet", "--wait", "--redis", f.server.URL()).Assert(t, cli.ExitOK, "", "")
+		f.scheduleWithoutFile("trigger nightly/quiet --wait").Assert(t, cli.ExitOK, "", "")
 		redistest.WaitFor(t, "the check reports the failed reload", func() bool {
+			const want = "RELOAD FAILED: the old jobs are still running on "
 			check := clitest.Run(t, "schedule", "ls", "-f", validCopy, "--check", "--redis", f.server.URL())
-			return check.Code == 1 && strings.Contains(check.Stdout, "RELOAD FAILED: the old jobs are still running on ")
+			return check.Code == cli.ExitFailed && strings.Contains(check.Stdout, want)
 		})
+
 		overwrite(t, f.file, valid)
 		process.SendSignal(syscall.SIGHUP)
 		process.WaitForMetrics(reloadOK + "1")
-		f.until("the status recovers", func(s *status) bool { return s.State == "OK" })
+		f.waitForStatus("the status recovers", func(s *status) bool { return s.State == "OK" })
 	}
-	for _, tt := range []struct{ text, message string }{
-		{"", "nightly.yaml:1:1: "},
-		{valid + "  - {name: other}\n", "nightly.yaml:5:5: "},
-		{valid + "ttl: 10s\nhistory: 5\n", "changing 'ttl' and 'history' requires a restart"},
-		{strings.Replace(valid, "nightly", "daily", 1), "changing 'schedule' requires a restart"},
-	} {
-		overwrite(t, f.file, tt.text)
-		wantRejected(tt.message)
-	}
+
+	overwrite(t, f.file, "")
+	assertRejected("nightly.yaml:1:1: ")
+
+	overwrite(t, f.file, valid+"  - {name: other}\n")
+	assertRejected("nightly.yaml:5:5: ")
+
+	overwrite(t, f.file, valid+"ttl: 10s\nhistory: 5\n")
+	assertRejected("changing 'ttl' and 'history' requires a restart")
+
+	overwrite(t, f.file, strings.Replace(valid, "nightly", "daily", 1))
+	assertRejected("changing 'schedule' requires a restart")
+
 	require.NoError(t, os.Remove(f.file))
-	wantRejected("no such file")
+	assertRejected("no such file")
 }
 
 func TestReloadNoticesAnEditedCrontab(t *testing.T) {
 	testcost.Long(t, "it waits for the file to settle")
 	t.Parallel()
-	f := newFleet(t, quiet)
+	f := newFleet(t, quietJob)
 	crontab := clitest.WriteFile(t, "nightly.crontab", "CRON_TZ=UTC\n@yearly true\n")
 	process := clitest.Start(t, nil, "schedule", "run", "--reload", "--crontab", crontab, "--redis", f.server.URL())
-	f.sees(process)
+	f.waitForScheduler(process)
+
 	overwrite(t, crontab, "CRON_TZ=UTC\n@yearly true\n@yearly echo added\n")
+
 	process.WaitForLog("msg=reloaded schedule=nightly jobs=2")
 	process.Stop()
 }
 
 func TestSIGHUPStopsASchedulerWithoutReload(t *testing.T) {
 	t.Parallel()
-	assert.Equal(t, newFleet(t, quiet).runs().SignalAndWait(syscall.SIGHUP), cli.ExitOK)
+	scheduler := newFleet(t, quietJob).startAndWait()
+
+	assert.Equal(t, scheduler.SignalAndWait(syscall.SIGHUP), cli.ExitOK)
 }

@@ -8,10 +8,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 )
 
-// The file that the help shows is a good one.
-func TestFileInHelp(t *testing.T) {
+func TestExampleInHelpIsValid(t *testing.T) {
 	t.Parallel()
-	_, file, _ := strings.Cut(FileHelp, "For example, nightly.yaml:\n\n")
-	file, _, _ = strings.Cut(file, "\n\n")
-	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", file)).Assert(t, cli.ExitOK, "schedule nightly: ", "")
+	_, example, _ := strings.Cut(FileHelp, "For example, nightly.yaml:\n\n")
+	example, _, _ = strings.Cut(example, "\n\n")
+	file := clitest.WriteFile(t, "nightly.yaml", example)
+
+	clitest.Run(t, "schedule", "check", "-f", file).Assert(t, cli.ExitOK, "schedule nightly: ", "")
 }

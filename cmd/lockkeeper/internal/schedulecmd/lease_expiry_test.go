@@ -17,16 +17,20 @@ import (
 func TestJobIsKilledBeforeItsLockExpires(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
-	f := newFleet(t, `  - {name: stubborn, every: 24h, grace: 10m, shell: "trap '' TERM; echo $$ >> OUT; echo began >> OUT; exec sleep 600"}
+	const script = "trap '' TERM; echo $$ >> OUT; echo began >> OUT; exec sleep 600"
+	f := newFleet(t, `  - {name: stubborn, every: 24h, grace: 10m, shell: "`+script+`"}
 ttl: 40s
 `)
 	proxy := redistest.NewProxy(t, f.server.Addr())
-	f.sees(clitest.Start(t, nil, "schedule", "run", "-f", f.file, "--redis", "redis://"+proxy.Addr()))
+	f.waitForScheduler(clitest.Start(t, nil, "schedule", "run", "-f", f.file, "--redis", "redis://"+proxy.Addr()))
 	f.schedule("trigger stubborn").Assert(t, cli.ExitOK, "", "")
-	f.writes("began")
-	pid, err := strconv.Atoi(f.written()[0])
+	f.waitForOutput("began")
+	pid, err := strconv.Atoi(f.outputLines()[0])
 	require.NoError(t, err)
+
 	proxy.DropTraffic()
-	redistest.WaitFor(t, "the lock is free", func() bool { return f.server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/stubborn}") == int64(0) })
+	const lockKey = "lockkeeper:schedule:{nightly/stubborn}"
+	redistest.WaitFor(t, "the lock is free", func() bool { return !keyExists(t, f.server, lockKey) })
+
 	assert.Error(t, syscall.Kill(pid, 0), "the command outlived its lock")
 }

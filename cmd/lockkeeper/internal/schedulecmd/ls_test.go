@@ -40,22 +40,26 @@ jobs:
     ping: https://hc-ping.com/secret
 `
 
-func nightlyTable(t *testing.T) scheduleFile {
+func parseNightly(t *testing.T) scheduleFile {
 	t.Helper()
 	f, err := config.ParseSchedule([]byte(nightly), "nightly.yaml")
 	require.NoError(t, err)
 	return scheduleFile{f}
 }
 
-// goodSchedule is a schedule of which nothing has to be said: one process leads, one stands by.
-func goodSchedule() schedule.Status {
-	ago := func(d time.Duration) time.Time { return clitest.Now.Add(-d) }
+func ago(d time.Duration) time.Time { return clitest.Now.Add(-d) }
+
+// healthySchedule returns a status without problems, in which one scheduler leads and another stands by.
+func healthySchedule() schedule.Status {
+	latest := &schedule.Run{Who: "web-1/12", Outcome: schedule.OK, Started: ago(11 * time.Hour), Ended: ago(10 * time.Hour)}
+	leader := &schedule.Holder{Who: "web-2/77", Fence: 7, Since: ago(time.Hour)}
+
 	return schedule.Status{
 		Schedule: "nightly",
 		Time:     clitest.Now,
 		Jobs: []schedule.JobStatus{
-			{Name: "report", Next: clitest.Now.Add(13*time.Hour + 30*time.Minute), Latest: &schedule.Run{Who: "web-1/12", Outcome: schedule.OK, Started: ago(11 * time.Hour), Ended: ago(10 * time.Hour)}},
-			{Name: "sync", Leader: true, Next: clitest.Now.Add(5 * time.Minute), Holder: &schedule.Holder{Who: "web-2/77", Fence: 7, Since: ago(time.Hour)}},
+			{Name: "report", Next: clitest.Now.Add(13*time.Hour + 30*time.Minute), Latest: latest},
+			{Name: "sync", Leader: true, Next: clitest.Now.Add(5 * time.Minute), Holder: leader},
 			{Name: "moon", Next: clitest.Now.Add(12 * time.Hour)},
 		},
 		Members: []schedule.Member{
@@ -65,198 +69,316 @@ func goodSchedule() schedule.Status {
 	}
 }
 
-// TestScheduleStates: what is the case, in words, with what to do, the most urgent first.
-func TestScheduleStates(t *testing.T) {
+// The indexes of the jobs in healthySchedule.
+const (
+	reportJob = iota
+	syncJob
+	moonJob
+)
+
+func recentRun(outcome schedule.Outcome, message string) *schedule.Run {
+	return &schedule.Run{Who: "web-1/12", Outcome: outcome, Error: message, Started: ago(time.Hour), Ended: ago(time.Minute)}
+}
+
+func TestStatusExplainsEachProblem(t *testing.T) {
 	t.Parallel()
-	table := nightlyTable(t)
-	run := func(o schedule.Outcome, why string) *schedule.Run {
-		return &schedule.Run{Who: "web-1/12", Outcome: o, Error: why, Started: clitest.Now.Add(-time.Hour), Ended: clitest.Now.Add(-time.Minute)}
-	}
-	for _, tt := range []struct {
-		name   string
+	file := parseNightly(t)
+
+	for name, tt := range map[string]struct {
 		change func(s *schedule.Status)
-		want   []string
+		want   string
 	}{
-		{"good", func(*schedule.Status) {}, []string{"OK: 2 processes run 3 jobs"}},
-		{"nobody", func(s *schedule.Status) { s.Members = nil }, []string{"NO PROCESS: no scheduler is running nightly; start one: lockkeeper schedule run -f nightly.yaml"}},
-		{"another file", func(s *schedule.Status) { s.Members[1].Differs = true },
-			[]string{"CONFIGURATION DIFFERS: the jobs of web-2/77 differ from those of nightly.yaml; deploy the same config file to every host and restart"}},
-		{"a replaced run", func(s *schedule.Status) {
-			s.Jobs[1].Latest = run(schedule.Stopped, "its scheduler was shut down")
-			s.Jobs[1].Replaced = true
-		}, []string{"OK: 2 processes run 3 jobs"}},
-		{"a program", func(s *schedule.Status) { s.Members[0].Unable = map[string]string{"moon": "no \x1bmoon"} },
-			[]string{"JOB CAN'T RUN: moon: web-1/12 can't run it, so it runs on other schedulers: no \\x1bmoon"}},
-		{"a program nowhere", func(s *schedule.Status) {
-			s.Members[0].Unable = map[string]string{"moon": "no moon"}
-			s.Members[1].Unable = s.Members[0].Unable
-		}, []string{"JOB CAN'T RUN: moon: no scheduler can run it: no moon; fix the cause; no restart is needed"}},
-		{"a clock", func(s *schedule.Status) { s.Members[0].Ahead = -90 * time.Second },
-			[]string{"CLOCK IS WRONG: the clock on web-1/12 is 1m30s behind the Redis server's; synchronize the clocks"}},
-		{"time zones", func(s *schedule.Status) {
-			at := time.Date(2026, 12, 2, 0, 30, 0, 0, time.UTC)
-			s.Jobs[0].Instants = &[]schedule.Instant{{At: at, Who: []string{"web-1/12"}}, {At: at.Add(time.Hour), Who: []string{"web-2/77"}}, {Who: []string{"web-3/9"}}}
-			s.Jobs[2].Instants = &[]schedule.Instant{{At: at.Add(time.Hour), Who: []string{"web-1/12"}}, {At: at.Add(2 * time.Hour), Who: []string{"web-2/77"}}}
-		}, []string{"TIME ZONES DIFFER: hosts disagree on when report is due: at 2026-12-02 00:30 UTC on web-1/12, at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; 1 other job has the same problem; update tzdata or set ZONEINFO on every host, then restart the schedulers"}},
-		{"failed", func(s *schedule.Status) { s.Jobs[0].Latest = run(schedule.Failed, "exit code 3\nno \x1b[31mdisk") },
-			[]string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; see lockkeeper schedule history report -f nightly.yaml"}},
-		{"late, since all attempts fail", func(s *schedule.Status) {
-			s.Jobs[0].Latest, s.Jobs[0].Retry, s.Jobs[0].Due = run(schedule.Failed, "exit code 3"), clitest.Now.Add(time.Minute), clitest.Now
-		}, []string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; next retry in 1m0s; see lockkeeper schedule history report -f nightly.yaml"}},
-		{"died, and the next run has found that out", func(s *schedule.Status) { s.Jobs[1].Latest = run(schedule.Lost, "") },
-			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that started 1h0m0s ago; see lockkeeper schedule history sync -f nightly.yaml"}},
-		{"killed by a release", func(s *schedule.Status) {
-			s.Jobs[0].Latest = run(schedule.OK, "done, but what it had left running was ended: sleep")
+		"healthy": {change: func(*schedule.Status) {}, want: "OK: 2 processes run 3 jobs"},
+		"no scheduler": {
+			change: func(s *schedule.Status) { s.Members = nil },
+			want:   "NO PROCESS: no scheduler is running nightly; start one: lockkeeper schedule run -f nightly.yaml",
 		},
-			[]string{"PROCESSES KILLED: report left processes in the background, which were killed when its last run ended on web-1/12: sleep; if they must finish, end the command with wait"}},
-		{"died", func(s *schedule.Status) { s.Jobs[1].Interrupted = run("", "") },
-			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that started 1h0m0s ago"}},
-		{"paused", func(s *schedule.Status) {
-			s.Jobs[0].Paused = &schedule.Pause{By: "ann", Reason: "a\nmigration", Since: clitest.Now.Add(-time.Minute)}
+		"config differs": {
+			change: func(s *schedule.Status) { s.Members[1].Differs = true },
+			want: "CONFIGURATION DIFFERS: the jobs of web-2/77 differ from those of nightly.yaml; " +
+				"deploy the same config file to every host and restart",
 		},
-			[]string{"JOB PAUSED: report was paused by ann 1m0s ago: a migration; to resume it: lockkeeper schedule resume report -f nightly.yaml"}},
-		{"a first run", func(s *schedule.Status) {
-			s.Jobs[2].Running, s.Jobs[2].Overruns = &schedule.Run{Who: "web-1/12", Started: clitest.Now.Add(-9 * time.Hour)}, true
-			s.Jobs[0].Running, s.Jobs[0].Overruns, s.Jobs[0].Succeeded = s.Jobs[2].Running, true, s.Jobs[0].Latest
-		}, []string{"RUN TAKES LONG: moon has not succeeded yet, and web-1/12 has been running it for 9h0m0s, longer than the interval between runs; if it is stuck, stop it: lockkeeper schedule stop moon -f nightly.yaml"}},
-		{"a late run on a release", func(s *schedule.Status) {
-			s.Jobs[2].Running, s.Jobs[2].Due, s.Jobs[2].Unstoppable = &schedule.Run{Who: "web-1/12", Started: clitest.Now.Add(-time.Hour)}, clitest.Now, true
-		}, []string{"JOB IS LATE: moon has not succeeded yet, although at least two runs were due; web-1/12 has been running it for 1h0m0s; " +
-			"if it is stuck, kill it on that host, whose Lockkeeper version doesn't support stop requests"}},
-		{"a stop", func(s *schedule.Status) {
-			s.Jobs[2].Running, s.Jobs[2].Stop = &schedule.Run{Who: "web-1/12"}, &schedule.Stop{By: "ann", Reason: "it\x1bhangs", At: clitest.Now.Add(-time.Minute)}
-		}, []string{"STOPPING: moon is still running on web-1/12, 1m0s after ann asked to stop it (it hangs)"}},
-		{"foreign", func(s *schedule.Status) { s.Jobs[2].Holder = &schedule.Holder{} },
-			[]string{"HELD BY ANOTHER PROGRAM: moon can't run because its lock key was not set by Lockkeeper; find out which program set the key"}},
-		{"all at once", func(s *schedule.Status) {
-			s.Jobs[0].Latest, s.Jobs[1].Paused = run(schedule.TimedOut, "x"), &schedule.Pause{}
-			s.Members[0].Differs, s.Members[0].Ahead = true, 3*time.Second
-		}, []string{"CONFIGURATION DIFFERS: ", "CLOCK IS WRONG: the clock on web-1/12 is 3.0s ahead of ", "RUN FAILED: report: timeout", "JOB PAUSED: sync was paused by an unknown user"}},
+		"replaced run": {
+			change: func(s *schedule.Status) {
+				s.Jobs[syncJob].Latest = recentRun(schedule.Stopped, "its scheduler was shut down")
+				s.Jobs[syncJob].Replaced = true
+			},
+			want: "OK: 2 processes run 3 jobs",
+		},
+		"program missing on one host": {
+			change: func(s *schedule.Status) { s.Members[0].Unable = map[string]string{"moon": "no \x1bmoon"} },
+			want:   "JOB CAN'T RUN: moon: web-1/12 can't run it, so it runs on other schedulers: no \\x1bmoon",
+		},
+		"program missing on all hosts": {
+			change: func(s *schedule.Status) {
+				s.Members[0].Unable = map[string]string{"moon": "no moon"}
+				s.Members[1].Unable = s.Members[0].Unable
+			},
+			want: "JOB CAN'T RUN: moon: no scheduler can run it: no moon; fix the cause; no restart is needed",
+		},
+		"clock skew": {
+			change: func(s *schedule.Status) { s.Members[0].Ahead = -90 * time.Second },
+			want:   "CLOCK IS WRONG: the clock on web-1/12 is 1m30s behind the Redis server's; synchronize the clocks",
+		},
+		"time zones differ": {
+			change: func(s *schedule.Status) {
+				due := func(hour int, who string) schedule.Instant {
+					return schedule.Instant{At: time.Date(2026, 12, 2, hour, 30, 0, 0, time.UTC), Who: []string{who}}
+				}
+				unknown := schedule.Instant{Who: []string{"web-3/9"}}
+				s.Jobs[reportJob].Instants = &[]schedule.Instant{due(0, "web-1/12"), due(1, "web-2/77"), unknown}
+				s.Jobs[moonJob].Instants = &[]schedule.Instant{due(1, "web-1/12"), due(2, "web-2/77")}
+			},
+			want: "TIME ZONES DIFFER: hosts disagree on when report is due: at 2026-12-02 00:30 UTC on web-1/12, " +
+				"at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; 1 other job has the same problem; " +
+				"update tzdata or set ZONEINFO on every host, then restart the schedulers",
+		},
+		"failed": {
+			change: func(s *schedule.Status) {
+				s.Jobs[reportJob].Latest = recentRun(schedule.Failed, "exit code 3\nno \x1b[31mdisk")
+			},
+			want: "RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; " +
+				"see lockkeeper schedule history report -f nightly.yaml",
+		},
+		"late because every attempt fails": {
+			change: func(s *schedule.Status) {
+				s.Jobs[reportJob].Latest = recentRun(schedule.Failed, "exit code 3")
+				s.Jobs[reportJob].Retry = clitest.Now.Add(time.Minute)
+				s.Jobs[reportJob].Due = clitest.Now
+			},
+			want: "RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; next retry in 1m0s; " +
+				"see lockkeeper schedule history report -f nightly.yaml",
+		},
+		"crash recorded by the next run": {
+			change: func(s *schedule.Status) { s.Jobs[syncJob].Latest = recentRun(schedule.Lost, "") },
+			want: "RUN FAILED: sync: web-1/12 died or lost the lock during a run that started 1h0m0s ago; " +
+				"see lockkeeper schedule history sync -f nightly.yaml",
+		},
+		"crash not recorded yet": {
+			change: func(s *schedule.Status) { s.Jobs[syncJob].Interrupted = recentRun("", "") },
+			want:   "RUN FAILED: sync: web-1/12 died or lost the lock during a run that started 1h0m0s ago",
+		},
+		"processes killed by an older release": {
+			change: func(s *schedule.Status) {
+				s.Jobs[reportJob].Latest = recentRun(schedule.OK, "done, but what it had left running was ended: sleep")
+			},
+			want: "PROCESSES KILLED: report left processes in the background, which were killed when its last run " +
+				"ended on web-1/12: sleep; if they must finish, end the command with wait",
+		},
+		"paused": {
+			change: func(s *schedule.Status) {
+				s.Jobs[reportJob].Paused = &schedule.Pause{By: "ann", Reason: "a\nmigration", Since: ago(time.Minute)}
+			},
+			want: "JOB PAUSED: report was paused by ann 1m0s ago: a migration; " +
+				"to resume it: lockkeeper schedule resume report -f nightly.yaml",
+		},
+		"overrun counts only before the first success": {
+			change: func(s *schedule.Status) {
+				for _, job := range []int{reportJob, moonJob} {
+					s.Jobs[job].Running = &schedule.Run{Who: "web-1/12", Started: ago(9 * time.Hour)}
+					s.Jobs[job].Overruns = true
+				}
+				s.Jobs[reportJob].Succeeded = s.Jobs[reportJob].Latest
+			},
+			want: "RUN TAKES LONG: moon has not succeeded yet, and web-1/12 has been running it for 9h0m0s, longer than " +
+				"the interval between runs; if it is stuck, stop it: lockkeeper schedule stop moon -f nightly.yaml",
+		},
+		"late run on an older release": {
+			change: func(s *schedule.Status) {
+				s.Jobs[moonJob].Running = &schedule.Run{Who: "web-1/12", Started: ago(time.Hour)}
+				s.Jobs[moonJob].Due = clitest.Now
+				s.Jobs[moonJob].Unstoppable = true
+			},
+			want: "JOB IS LATE: moon has not succeeded yet, although at least two runs were due; " +
+				"web-1/12 has been running it for 1h0m0s; " +
+				"if it is stuck, kill it on that host, whose Lockkeeper version doesn't support stop requests",
+		},
+		"stop requested": {
+			change: func(s *schedule.Status) {
+				s.Jobs[moonJob].Running = &schedule.Run{Who: "web-1/12"}
+				s.Jobs[moonJob].Stop = &schedule.Stop{By: "ann", Reason: "it\x1bhangs", At: ago(time.Minute)}
+			},
+			want: "STOPPING: moon is still running on web-1/12, 1m0s after ann asked to stop it (it hangs)",
+		},
+		"foreign lock": {
+			change: func(s *schedule.Status) { s.Jobs[moonJob].Holder = &schedule.Holder{} },
+			want: "HELD BY ANOTHER PROGRAM: moon can't run because its lock key was not set by Lockkeeper; " +
+				"find out which program set the key",
+		},
 	} {
-		s := goodSchedule()
-		tt.change(&s)
-		status := newStatus(table, s, text.CommandBuilder{})
-		var got []string
-		for _, state := range status.States {
-			got = append(got, state.Line())
-		}
-		ok := len(got) == len(tt.want) && status.State == status.States[0].Name
-		for i := range min(len(got), len(tt.want)) {
-			ok = ok && (len(got) > 1 && strings.HasPrefix(got[i], tt.want[i]) || got[i] == tt.want[i])
-		}
-		if !ok {
-			t.Errorf("%s: %s\n%s\nwant\n%s", tt.name, status.State, strings.Join(got, "\n"), strings.Join(tt.want, "\n"))
-		}
+		t.Run(name, func(t *testing.T) {
+			s := healthySchedule()
+			tt.change(&s)
+
+			got := newStatus(file, s, text.CommandBuilder{})
+
+			require.Len(t, got.States, 1)
+			assert.Equal(t, got.State, got.States[0].Name)
+			assert.Equal(t, got.States[0].Line(), tt.want)
+		})
 	}
 }
 
-// TestScheduleLines shows a schedule with everything that there can be.
-func TestScheduleLines(t *testing.T) {
+func TestStatusListsMostUrgentProblemFirst(t *testing.T) {
 	t.Parallel()
-	s := goodSchedule()
-	s.Jobs[0].Holder = &schedule.Holder{Who: "web-1/12", Fence: 9}
-	s.Jobs[0].Running = &schedule.Run{Started: clitest.Now.Add(-90 * time.Second)}
-	s.Jobs[2].Paused = &schedule.Pause{By: "ann", Reason: "new moon", Since: clitest.Now.Add(-72 * time.Hour)}
-	s.Jobs[2].Latest = &schedule.Run{Who: "web-3/9", Outcome: schedule.Failed, Error: "exit code 1", Ended: clitest.Now.Add(-80 * time.Hour)}
-	s.Jobs[1].Latest = &schedule.Run{Who: "web-2/77", Outcome: schedule.Failed, Error: "attempt 1 of 4: exit code 1", Ended: clitest.Now.Add(-15 * time.Second)}
-	s.Jobs[1].Retry = clitest.Now.Add(45 * time.Second)
+	s := healthySchedule()
+	s.Jobs[reportJob].Latest = recentRun(schedule.TimedOut, "x")
+	s.Jobs[syncJob].Paused = &schedule.Pause{}
+	s.Members[0].Differs = true
+	s.Members[0].Ahead = 3 * time.Second
+
+	got := newStatus(parseNightly(t), s, text.CommandBuilder{})
+
+	require.Len(t, got.States, 4)
+	assert.Equal(t, got.State, got.States[0].Name)
+	assertPrefix(t, got.States[0].Line(), "CONFIGURATION DIFFERS: ")
+	assertPrefix(t, got.States[1].Line(), "CLOCK IS WRONG: the clock on web-1/12 is 3.0s ahead of ")
+	assertPrefix(t, got.States[2].Line(), "RUN FAILED: report: timeout")
+	assertPrefix(t, got.States[3].Line(), "JOB PAUSED: sync was paused by an unknown user")
+}
+
+func TestStatusShowsRunningRetryingAndPausedJobs(t *testing.T) {
+	t.Parallel()
+	failed := func(who, message string, age time.Duration) *schedule.Run {
+		return &schedule.Run{Who: who, Outcome: schedule.Failed, Error: message, Ended: ago(age)}
+	}
+	s := healthySchedule()
+	s.Jobs[reportJob].Holder = &schedule.Holder{Who: "web-1/12", Fence: 9}
+	s.Jobs[reportJob].Running = &schedule.Run{Started: ago(90 * time.Second)}
+	s.Jobs[syncJob].Latest = failed("web-2/77", "attempt 1 of 4: exit code 1", 15*time.Second)
+	s.Jobs[syncJob].Retry = clitest.Now.Add(45 * time.Second)
+	s.Jobs[moonJob].Paused = &schedule.Pause{By: "ann", Reason: "new moon", Since: ago(72 * time.Hour)}
+	s.Jobs[moonJob].Latest = failed("web-3/9", "exit code 1", 80*time.Hour)
 	s.Members[1].Differs = true
-	clitest.AssertGolden(t, "schedule-ls.txt", strings.Join(newStatus(nightlyTable(t), s, text.CommandBuilder{}).lines(), "\n")+"\n")
+
+	lines := newStatus(parseNightly(t), s, text.CommandBuilder{}).lines()
+
+	clitest.AssertGolden(t, "schedule-ls.txt", strings.Join(lines, "\n")+"\n")
 }
 
-func TestScheduleHistoryLines(t *testing.T) {
+func TestHistoryShowsFinishedAndUnfinishedRuns(t *testing.T) {
 	t.Parallel()
-	at := func(d time.Duration) time.Time { return clitest.Now.Add(d) }
-	runs := []schedule.Run{
-		{Scheduled: at(0), Triggered: true, Started: at(30 * time.Millisecond), Ended: at(2 * time.Second), Outcome: schedule.Failed, Who: "web-1/12", Fence: 1797487937504263, ID: "1796126400030063", Error: "exit code 3\ncan't open \x1b[31mx\n  line 2"},
-		{Scheduled: at(-10*time.Hour - 30*time.Minute), Started: at(-10*time.Hour - 30*time.Minute - time.Second), Ended: at(-10 * time.Hour), Outcome: schedule.OK, Who: "web-2/77", Fence: 1797487937504262, ID: "1796126400030062"},
-		{Scheduled: at(-34*time.Hour - 30*time.Minute), Started: at(-30 * time.Hour), Ended: at(-29 * time.Hour), Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261, ID: "1796126400030061"},
-	}
-	table := nightlyTable(t)
-	clitest.AssertGolden(t, "schedule-history.txt", strings.Join(table.historyLines("report", runs, clitest.Now), "\n")+"\n")
-	got := table.historyLines("report", nil, clitest.Now)
-	require.Len(t, got, 1)
-	assert.Equal(t, got[0], "report has not run yet")
-	next := schedule.Run{Started: at(0), Fence: 1797487937504264, ID: "1796126400030064"}
-	for _, tt := range []struct {
+	now := clitest.Now
+	lastNight := ago(10*time.Hour + 30*time.Minute)
+	runs := []schedule.Run{{
+		Scheduled: now, Triggered: true, Started: now.Add(30 * time.Millisecond), Ended: now.Add(2 * time.Second),
+		Outcome: schedule.Failed, Who: "web-1/12", Fence: 1797487937504263, ID: "1796126400030063",
+		Error: "exit code 3\ncan't open \x1b[31mx\n  line 2",
+	}, {
+		Scheduled: lastNight, Started: lastNight.Add(-time.Second), Ended: ago(10 * time.Hour),
+		Outcome: schedule.OK, Who: "web-2/77", Fence: 1797487937504262, ID: "1796126400030062",
+	}, {
+		Scheduled: lastNight.Add(-24 * time.Hour), Started: ago(30 * time.Hour), Ended: ago(29 * time.Hour),
+		Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261, ID: "1796126400030061",
+	}}
+	file := parseNightly(t)
+
+	clitest.AssertGolden(t, "schedule-history.txt", strings.Join(file.historyLines("report", runs, now), "\n")+"\n")
+	assert.SliceEqual(t, file.historyLines("report", nil, now), []string{"report has not run yet"})
+
+	next := schedule.Run{Started: now, Fence: 1797487937504264, ID: "1796126400030064"}
+	sameFence := schedule.Run{Fence: runs[0].Fence, ID: next.ID} // a leader has one fencing token for all its runs
+	for name, tt := range map[string]struct {
 		job  schedule.JobStatus
 		want schedule.Outcome // of the first run
 	}{
-		{schedule.JobStatus{}, schedule.Failed},
-		{schedule.JobStatus{Running: &next}, "not yet"},
-		{schedule.JobStatus{Interrupted: &next}, schedule.Lost},
-		{schedule.JobStatus{Running: &schedule.Run{ID: runs[0].ID}}, schedule.Failed},              // it has ended since
-		{schedule.JobStatus{Running: &schedule.Run{Fence: runs[0].Fence, ID: next.ID}}, "not yet"}, // a leader has one fence for all runs
+		"idle":          {want: schedule.Failed},
+		"running":       {job: schedule.JobStatus{Running: &next}, want: "not yet"},
+		"interrupted":   {job: schedule.JobStatus{Interrupted: &next}, want: schedule.Lost},
+		"just finished": {job: schedule.JobStatus{Running: &schedule.Run{ID: runs[0].ID}}, want: schedule.Failed},
+		"same leader":   {job: schedule.JobStatus{Running: &sameFence}, want: "not yet"},
 	} {
-		got := withUnfinished(runs, &tt.job, at(time.Minute))
-		assert.Equal(t, got[0].Outcome, tt.want)
-		assert.Equal(t, got[len(got)-1], runs[2])
+		t.Run(name, func(t *testing.T) {
+			got := withUnfinished(runs, &tt.job, now.Add(time.Minute))
+
+			assert.Equal(t, got[0].Outcome, tt.want)
+			assert.Equal(t, got[len(got)-1], runs[2])
+		})
 	}
 }
 
-func TestScheduleCheck(t *testing.T) {
+func TestCheckDescribesJobs(t *testing.T) {
 	t.Parallel()
-	clitest.AssertGolden(t, "schedule-check.txt", strings.Join(nightlyTable(t).describe(clitest.Now), "\n")+"\n")
-	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", nightly)).Assert(t, cli.ExitOK, "report: cron 30 2 * * MON-FRI Europe/Berlin", "")
-	rare := strings.Replace(nightly, "0 9 * * *", "0 0 29 2 *", 1)
-	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "rare.yaml", rare)).Assert(t, cli.ExitOK, " 29 Feb 20", "")
+	check := func(content string) clitest.Result {
+		return clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", content))
+	}
+
+	clitest.AssertGolden(t, "schedule-check.txt", strings.Join(parseNightly(t).describe(clitest.Now), "\n")+"\n")
+	check(nightly).Assert(t, cli.ExitOK, "report: cron 30 2 * * MON-FRI Europe/Berlin", "")
+	check(strings.Replace(nightly, "0 9 * * *", "0 0 29 2 *", 1)).Assert(t, cli.ExitOK, " 29 Feb 20", "")
 }
 
-// TestScheduleVerdict: one line, and the exit code that goes with it.
-func TestScheduleVerdict(t *testing.T) {
+func TestStatusCheckFailsIfLateOrWithoutScheduler(t *testing.T) {
 	t.Parallel()
-	late := goodSchedule()
-	late.Jobs[0].Due, late.Jobs[0].Succeeded = clitest.Now.Add(-time.Hour), &schedule.Run{Ended: clitest.Now.Add(-48 * time.Hour)}
-	paused := goodSchedule()
-	paused.Jobs[0].Paused = &schedule.Pause{By: "ann", Reason: "a migration"}
-	long := goodSchedule()
-	long.Jobs[0].Running, long.Jobs[0].Overruns = &schedule.Run{}, true
-	alone := goodSchedule()
-	alone.Members = nil
-	for _, tt := range []struct {
-		s    schedule.Status
-		ok   bool
-		want string
-		job  string // of report alone
+	late := healthySchedule()
+	late.Jobs[reportJob].Due = ago(time.Hour)
+	late.Jobs[reportJob].Succeeded = &schedule.Run{Ended: ago(48 * time.Hour)}
+	paused := healthySchedule()
+	paused.Jobs[reportJob].Paused = &schedule.Pause{By: "ann", Reason: "a migration"}
+	overrun := healthySchedule()
+	overrun.Jobs[reportJob].Running = &schedule.Run{}
+	overrun.Jobs[reportJob].Overruns = true
+	down := healthySchedule()
+	down.Members = nil
+
+	for name, tt := range map[string]struct {
+		status           schedule.Status
+		ok               bool
+		want, wantReport string // prefixes, for the whole schedule and for that job
 	}{
-		{goodSchedule(), true, "OK: 2 processes run 3 jobs", "OK: report has not run yet"},
-		{late, false, "JOB IS LATE: report last succeeded 2d0h ago, although at least two runs were due since then; see ", "JOB IS LATE: report"},
-		{paused, true, "JOB PAUSED: report was paused by ann: a migration; to resume it: ", "JOB PAUSED: report"},
-		{long, true, "RUN TAKES LONG: report has not succeeded yet", "RUN TAKES LONG: report"},
-		{alone, false, "NO PROCESS: no scheduler is running nightly", "NO PROCESS"},
+		"healthy": {
+			status: healthySchedule(), ok: true,
+			want: "OK: 2 processes run 3 jobs", wantReport: "OK: report has not run yet",
+		},
+		"late": {
+			status:     late,
+			want:       "JOB IS LATE: report last succeeded 2d0h ago, although at least two runs were due since then; see ",
+			wantReport: "JOB IS LATE: report",
+		},
+		"paused": {
+			status: paused, ok: true,
+			want: "JOB PAUSED: report was paused by ann: a migration; to resume it: ", wantReport: "JOB PAUSED: report",
+		},
+		"overrun": {
+			status: overrun, ok: true,
+			want: "RUN TAKES LONG: report has not succeeded yet", wantReport: "RUN TAKES LONG: report",
+		},
+		"no scheduler": {status: down, want: "NO PROCESS: no scheduler is running nightly", wantReport: "NO PROCESS"},
 	} {
-		s := newStatus(nightlyTable(t), tt.s, text.CommandBuilder{})
-		if v := s.Check(); v.OK != tt.ok || !strings.HasPrefix(v.Text, tt.want) {
-			t.Errorf("%+v, want %q", v, tt.want)
-		}
-		if v := s.CheckJob("report"); v.OK != tt.ok || !strings.HasPrefix(v.Text, tt.job) {
-			t.Errorf("report: %+v, want %q", v, tt.job)
-		}
-		v := s.CheckJob("moon")
-		assert.Equal(t, v.OK, tt.s.Members != nil, v)
+		t.Run(name, func(t *testing.T) {
+			s := newStatus(parseNightly(t), tt.status, text.CommandBuilder{})
+
+			assert.Equal(t, s.Check().OK, tt.ok)
+			assertPrefix(t, s.Check().Text, tt.want)
+			assert.Equal(t, s.CheckJob("report").OK, tt.ok)
+			assertPrefix(t, s.CheckJob("report").Text, tt.wantReport)
+			assert.Equal(t, s.CheckJob("moon").OK, tt.status.Members != nil, "another job only needs a scheduler")
+		})
 	}
-	server, file := redistest.Start(t), clitest.WriteFile(t, "nightly.yaml", nightly)
-	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check").Assert(t, cli.ExitFailed, "NO PROCESS: no scheduler is running nightly; start one: ", "")
-	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check", "--json").Assert(t, cli.ExitUsage, "", "--check or --json, not both")
+
+	f := &fleet{t: t, server: redistest.Start(t), file: clitest.WriteFile(t, "nightly.yaml", nightly)}
+	f.schedule("ls --check").Assert(t, cli.ExitFailed, "NO PROCESS: no scheduler is running nightly; start one: ", "")
+	f.schedule("ls --check --json").Assert(t, cli.ExitUsage, "", "--check or --json, not both")
 }
 
-// TestJobsWithoutAFile: the commands for one job need only its name and that of the schedule.
-func TestJobsWithoutAFile(t *testing.T) {
+func TestJobCommandsWorkWithoutConfigFile(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, `  - {name: report, cron: "30 2 * * *", timezone: Asia/Tokyo, shell: "echo No space left; exit 3"}`+"\n")
-	f.runs()
-	f.until("Redis knows the job", func(*status) bool { return f.server.Do(t, "EXISTS", clitest.JobState) == int64(1) })
-	do := func(verb, job string, more ...string) clitest.Result {
-		return clitest.Run(t, append([]string{"schedule", verb, job, "--redis", f.server.URL()}, more...)...)
-	}
+	f.startAndWait()
+	f.waitForStatus("the job is registered", func(*status) bool { return keyExists(t, f.server, clitest.JobState) })
+	do := f.scheduleWithoutFile
+
 	do("history", "nightly/report").Assert(t, cli.ExitOK, "report has not run yet\n", "")
 	do("trigger", "nightly/report", "--wait").Assert(t, cli.ExitFailed, "", "failed: exit code 3\n    No space left\n")
 	do("history", "nightly/report").Assert(t, cli.ExitOK, " JST  ", "")
-	do("pause", "nightly/report", "--reason", "test").Assert(t, cli.ExitOK, "report is paused until you run lockkeeper schedule resume nightly/report --redis "+f.server.URL()+"\n", "")
+
+	resumeHint := "report is paused until you run lockkeeper schedule resume nightly/report --redis " + f.server.URL() + "\n"
+	do("pause", "nightly/report", "--reason", "test").Assert(t, cli.ExitOK, resumeHint, "")
 	f.schedule("ls").Assert(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
 	do("resume", "nightly/report").Assert(t, cli.ExitOK, "report resumed\n", "")
 
-	do("history", "report").Assert(t, cli.ExitUsage, "", "missing schedule; use SCHEDULE/report, or pass the config file with -f FILE report")
+	noSchedule := "missing schedule; use SCHEDULE/report, or pass the config file with -f FILE report"
+	do("history", "report").Assert(t, cli.ExitUsage, "", noSchedule)
 	do("history", "nightly/reprt").Assert(t, cli.ExitUsage, "", `job "reprt" of schedule "nightly" not found in Redis`)
 	do("history", "a{b/c").Assert(t, cli.ExitUsage, "", "schedule: name")
 }

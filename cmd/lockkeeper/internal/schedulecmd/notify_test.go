@@ -1,6 +1,7 @@
 package schedulecmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -22,7 +23,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A pingService notes the pings that it gets, as "PATH: BODY".
+// A pingService records the pings that it receives, as "METHOD URL: BODY".
 type pingService struct {
 	*httptest.Server
 	mu    sync.Mutex
@@ -41,8 +42,8 @@ func newPingService(t *testing.T) *pingService {
 	return s
 }
 
-// of waits for as many pings of a path, and returns them.
-func (s *pingService) of(t *testing.T, path string, n int) (pings []string) {
+// waitForPings waits for at least n pings to a path, and returns them.
+func (s *pingService) waitForPings(t *testing.T, path string, n int) (pings []string) {
 	t.Helper()
 	redistest.WaitFor(t, fmt.Sprintf("%d pings for %s arrive", n, path), func() bool {
 		s.mu.Lock()
@@ -58,13 +59,13 @@ func (s *pingService) of(t *testing.T, path string, n int) (pings []string) {
 	return pings
 }
 
-// A command that fails is repeated. The service hears of it as https://healthchecks.io/docs/http_api/ has it:
-// /start, then nothing or /fail, with the output. The command of on_failure runs after the last attempt, and
-// finds the facts.
-func TestScheduleFailure(t *testing.T) {
+// Pings follow https://healthchecks.io/docs/http_api/: /start, then the bare URL, or /fail with the output. The
+// on_failure command runs after the last attempt, with the details in its environment.
+func TestFailedRunIsRetriedAndReported(t *testing.T) {
 	t.Parallel()
 	service := newPingService(t)
-	script := clitest.WriteFile(t, "alarm.sh", `echo "$WHO: $LOCKKEEPER_SCHEDULE/$LOCKKEEPER_JOB $LOCKKEEPER_OUTCOME $LOCKKEEPER_ATTEMPTS $LOCKKEEPER_EXIT_CODE ($LOCKKEEPER_ERROR) $LOCKKEEPER_OUTPUT" >> "$1"; exit 5`)
+	script := clitest.WriteFile(t, "alarm.sh", `echo "$WHO: $LOCKKEEPER_SCHEDULE/$LOCKKEEPER_JOB $LOCKKEEPER_OUTCOME `+
+		`$LOCKKEEPER_ATTEMPTS $LOCKKEEPER_EXIT_CODE ($LOCKKEEPER_ERROR) $LOCKKEEPER_OUTPUT" >> "$1"; exit 5`)
 	f := newFleet(t, strings.NewReplacer("URL", service.URL, "SCRIPT", script).Replace(`  - name: broken
     every: 24h
     retries: 2
@@ -86,61 +87,67 @@ func TestScheduleFailure(t *testing.T) {
     ping: URL/secret-3/
     on_failure: [sh, SCRIPT, OUT]
 `))
-	process := f.runs()
+	process := f.startAndWait()
 	process.WaitForLog("this host can't run the on_failure command\" schedule=nightly job=flaky ")
+
 	r := f.schedule("trigger broken", "--wait")
 	r.Assert(t, cli.ExitFailed, "", ": failed: attempt 3 of 3: exit code 3\n    no\\x00 disk\n    at all\n")
-	f.writes("tried\ntried\ntried\nann: nightly/broken failed 3 3 (attempt 3 of 3: exit code 3) no disk\nat all")
+	f.waitForOutput("tried\ntried\ntried\nann: nightly/broken failed 3 3 (attempt 3 of 3: exit code 3) no disk\nat all")
 	process.WaitForLog("on_failure has failed\" schedule=nightly job=broken error=\"exit code 5\"")
 	want := []string{"POST /secret-1/start", "POST /secret-1/fail: attempt 3 of 3: exit code 3\nno\x00 disk\nat all"}
-	assert.SliceEqual(t, service.of(t, "secret-1", 2), want)
+	assert.SliceEqual(t, service.waitForPings(t, "secret-1", 2), want)
 
 	f.schedule("trigger flaky", "--wait").Assert(t, cli.ExitOK, "flaky succeeded", "")
 	f.schedule("history flaky").Assert(t, cli.ExitOK, "    done in attempt 2 of 2\n", "")
 	f.schedule("history flaky").Assert(t, cli.ExitOK, "    attempt 1 of 2: exit code 1\n", "")
-	got, want := service.of(t, "secret-2", 2), []string{"POST /secret-2/start?create=1", "POST /secret-2?create=1"}
-	assert.SliceEqual(t, got, want)
+	want = []string{"POST /secret-2/start?create=1", "POST /secret-2?create=1"}
+	assert.SliceEqual(t, service.waitForPings(t, "secret-2", 2), want)
 
-	// What a stop cuts short has failed, and the process ends when all have heard of it.
+	// A run that a shutdown interrupts counts as failed, and the scheduler reports it before it exits.
 	f.schedule("trigger slow").Assert(t, cli.ExitOK, "", "")
-	f.writes("slow")
+	f.waitForOutput("slow")
 	process.Stop()
-	f.writes(": nightly/slow stopped 1 143 (its scheduler was shut down: ended with exit code 143) ")
-	if got := service.of(t, "secret-3", 2); got[0] != "POST /secret-3/start" || !strings.HasPrefix(got[1], "POST /secret-3/fail: its scheduler was shut down") {
-		t.Errorf("got %q", got)
+	f.waitForOutput(": nightly/slow stopped 1 143 (its scheduler was shut down: ended with exit code 143) ")
+	pings := service.waitForPings(t, "secret-3", 2)
+	assert.Equal(t, pings[0], "POST /secret-3/start")
+	assertPrefix(t, pings[1], "POST /secret-3/fail: its scheduler was shut down")
+
+	// Only the host of a ping URL is ever printed.
+	printed := process.Stderr()
+	for _, verb := range []string{"ls", "ls --json", "history broken --json", "check"} {
+		printed += f.schedule(verb).Stdout
 	}
-	said := process.Stderr()
-	for _, verb := range []string{"ls", "ls --json", "history broken --json"} {
-		said += f.schedule(verb).Stdout
-	}
-	if said += f.schedule("check").Stdout; strings.Contains(said, "secret") || !strings.Contains(said, "pings       "+service.URL+"\n") {
-		t.Errorf("the secret is there, or not the host:\n%s", said)
-	}
+	assert.NotContains(t, printed, "secret")
+	assert.Contains(t, printed, "pings       "+service.URL+"\n")
 }
 
-// While a run is repeated, ls tells that, and not that it has failed.
+// While a retry is pending, ls shows it and still reports the schedule as OK.
 func TestScheduleShowsRetry(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, `  - {name: broken, every: 24h, retries: 1, retry_pause: 1h, shell: "echo tried >> OUT; exit 3"}`+"\n")
-	f.runs()
+	f.startAndWait()
+
 	f.schedule("trigger broken").Assert(t, cli.ExitOK, "", "")
-	f.until("it waits for the next attempt", func(s *status) bool { return !s.Jobs[0].Retry.IsZero() })
+	f.waitForStatus("a retry is pending", func(s *status) bool { return !s.Jobs[0].Retry.IsZero() })
+
 	r := f.schedule("ls")
 	r.Assert(t, cli.ExitOK, "OK: 1 process runs 1 job\n", "")
 	r.Assert(t, cli.ExitOK, " will retry in ", "")
 	r.Assert(t, cli.ExitOK, " failed ", "")
+
 	f.schedule("pause broken", "--reason", "a new disk").Assert(t, cli.ExitOK, "", "")
-	f.schedule("trigger broken", "--wait", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "", "") // which has a pause of its own
-	f.writes("tried\ntried\ntried")
+	f.schedule("trigger broken --wait --timeout 300ms").Assert(t, cli.ExitTimeout, "", "") // it waits for its own retry
+	f.waitForOutput("tried\ntried\ntried")
 }
 
-func TestPing(t *testing.T) { // not parallel: it changes the environment
+func TestPingClassifiesResponsesAndHidesURL(t *testing.T) { // not parallel: it changes the environment
 	const secret = "secret-uuid"
 	t.Setenv("HTTPS_PROXY", "http://"+clitest.ClosedAddr()) // nothing is sent there
 	proxy, err := pinger.Proxy(&http.Request{URL: &url.URL{Scheme: "https", Host: "ping.example"}})
 	require.NoError(t, err)
 	require.NotEqual(t, proxy, nil)
 	assert.Equal(t, proxy.Host, clitest.ClosedAddr())
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch name, password, _ := r.BasicAuth(); r.URL.Path {
 		case "/" + secret + "/login":
@@ -164,61 +171,81 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 		}
 	}))
 	defer server.Close()
-	for _, tt := range []struct {
-		base, path string
-		again      bool
-		want       string
+
+	for name, tt := range map[string]struct {
+		base    string // defaults to the server's URL
+		path    string
+		timeout time.Duration // defaults to a minute
+		retry   bool
+		wantErr string // a suffix
 	}{
-		{strings.Replace(server.URL, "://", "://ann:pw@", 1), "login", false, "<nil>"},
-		{server.URL, "unknown", false, "the service returned 404 Not Found"},
-		{server.URL, "busy", true, "the service returned 503 Service Unavailable"},
-		{server.URL, "moved", false, "the service redirects to https://new.example; set the job's ping to the final URL"},
-		// https://healthchecks.io/docs/http_api/ lists these two as answers with the status 200.
-		{server.URL, "says?text=OK+(not+found)%0A", false, "no check has this URL; correct the job's ping"},
-		{server.URL, "says?text=OK+(rate+limited)", true, "the ping was ignored because the check receives too many"},
-		{server.URL, "says?text=OK+(no+" + secret + ")", false, "so it may have ignored the ping"},
-		{server.URL, "says?text=OK", false, "<nil>"},
-		{server.URL, "says?text=Created", false, "<nil>"},
-		{server.URL, "cut", false, "which may have ignored the ping: unexpected EOF"},
-		{server.URL, "silent", true, "no response within 5s"},
-		{"http://" + clitest.ClosedAddr(), "", true, "refused"},
+		"basic auth": {base: strings.Replace(server.URL, "://", "://ann:pw@", 1), path: "login"},
+		"OK":         {path: "says?text=OK"},
+		"other body": {path: "says?text=Created"},
+		"404":        {path: "unknown", wantErr: "the service returned 404 Not Found"},
+		"503":        {path: "busy", retry: true, wantErr: "the service returned 503 Service Unavailable"},
+		"truncated":  {path: "cut", wantErr: "which may have ignored the ping: unexpected EOF"},
+		"timeout":    {path: "silent", timeout: 100 * time.Millisecond, retry: true, wantErr: "no response within 5s"},
+		"down":       {base: "http://" + clitest.ClosedAddr(), retry: true, wantErr: "refused"},
+		"redirect": {
+			path:    "moved",
+			wantErr: "the service redirects to https://new.example; set the job's ping to the final URL",
+		},
+		"unknown remark": {path: "says?text=OK+(no+" + secret + ")", wantErr: "so it may have ignored the ping"},
+
+		// https://healthchecks.io/docs/http_api/ lists these two responses with status 200.
+		"unknown check": {path: "says?text=OK+(not+found)%0A", wantErr: "no check has this URL; correct the job's ping"},
+		"rate limited": {
+			path: "says?text=OK+(rate+limited)", retry: true,
+			wantErr: "the ping was ignored because the check receives too many",
+		},
 	} {
-		to, err := url.Parse(tt.base + "/" + secret + "/" + tt.path)
-		require.NoError(t, err)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		if tt.path == "silent" {
-			ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
-		}
-		again, err := ping(ctx, to, "text")
-		cancel()
-		if got := fmt.Sprint(err); again != tt.again || !strings.HasSuffix(got, tt.want) || strings.Contains(got, secret) {
-			t.Errorf("%s: again %t, %s", tt.path, again, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			to, err := url.Parse(cmp.Or(tt.base, server.URL) + "/" + secret + "/" + tt.path)
+			require.NoError(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(tt.timeout, time.Minute))
+			defer cancel()
+
+			retry, err := ping(ctx, to, "text")
+
+			assert.Equal(t, retry, tt.retry)
+			if tt.wantErr == "" {
+				assert.NoError(t, err)
+				return
+			}
+			require.Error(t, err)
+			assertSuffix(t, err.Error(), tt.wantErr)
+			assert.NotContains(t, err.Error(), secret)
+		})
 	}
 }
 
-// Others hear of one job after the other, in order, of the latest only if it is too much, and not for ever.
-func TestOutbox(t *testing.T) {
+// Also, a blocked job doesn't delay the reports of another, and close doesn't wait forever.
+func TestOutboxKeepsOrderAndDropsOldestReports(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o, begun, goOn := newOutbox(), make(chan struct{}), make(chan struct{})
+		const overflow = 2
+		box := newOutbox()
+		started, unblock := make(chan struct{}), make(chan struct{})
 		var mu sync.Mutex
-		var done []int
-		o.add("a", func(context.Context) { close(begun); <-goOn })
-		<-begun
-		for i := range maxQueuedReports + 2 {
-			o.add("a", func(context.Context) { mu.Lock(); defer mu.Unlock(); done = append(done, i) })
+		var sent []int
+		box.add("a", func(context.Context) { close(started); <-unblock })
+		<-started
+
+		for i := range maxQueuedReports + overflow {
+			box.add("a", func(context.Context) { mu.Lock(); defer mu.Unlock(); sent = append(sent, i) })
 		}
-		o.add("b", func(context.Context) { close(goOn) })
-		o.add("b", func(ctx context.Context) { <-ctx.Done() })
-		o.close(10 * time.Millisecond)
-		if len(done) != maxQueuedReports || done[0] != 2 || !slices.IsSorted(done) {
-			t.Errorf("got %v", done)
-		}
+		box.add("b", func(context.Context) { close(unblock) })
+		box.add("b", func(ctx context.Context) { <-ctx.Done() })
+		box.close(10 * time.Millisecond)
+
+		require.Len(t, sent, maxQueuedReports)
+		assert.Equal(t, sent[0], overflow)
+		assert.True(t, slices.IsSorted(sent), "reports must be sent in order", sent)
 	})
 }
 
-// A survivor reports the run of a killed process, long before the next tick.
+// Another scheduler reports the run of a killed one, long before the job is due again.
 func TestScheduleReportsALostRun(t *testing.T) {
 	t.Parallel()
 	service := newPingService(t)
@@ -229,15 +256,17 @@ func TestScheduleReportsALostRun(t *testing.T) {
     on_failure: [sh, -c, 'echo alarm >> OUT']
 ttl: 1h
 `)
-	first := f.runs()
-	f.schedule("trigger", "mails").Assert(t, 0, "", "")
-	f.writes("begun")
-	service.of(t, "/mails/start", 1)
+	first := f.startAndWait()
+	f.schedule("trigger", "mails").Assert(t, cli.ExitOK, "", "")
+	f.waitForOutput("begun")
+	service.waitForPings(t, "/mails/start", 1)
+
 	first.SignalAndWait(syscall.SIGKILL)
 	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/mails}")
-	f.runs()
-	f.writes("alarm")
-	pings := service.of(t, "/mails/fail", 1)
+	f.startAndWait()
+
+	f.waitForOutput("alarm")
+	pings := service.waitForPings(t, "/mails/fail", 1)
 	require.Len(t, pings, 1)
 	assert.Contains(t, pings[0], "died or lost the lock")
 }
@@ -245,8 +274,15 @@ ttl: 1h
 func TestOnFailureRunsWithoutTheJobsDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	f := newFleet(t, "  - {name: export, every: 100000h, dir: "+dir+", shell: 'rmdir "+dir+"; false', on_failure: [sh, -c, 'echo alert >> OUT']}\n")
-	f.runs()
-	f.schedule("trigger", "export").Assert(t, 0, "", "")
-	f.writes("alert")
+	f := newFleet(t, `  - name: export
+    every: 100000h
+    dir: `+dir+`
+    shell: 'rmdir `+dir+`; false'
+    on_failure: [sh, -c, 'echo alert >> OUT']
+`)
+	f.startAndWait()
+
+	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
+
+	f.waitForOutput("alert")
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// Lines come whole, however they are written; what is too long is broken, and the end is kept.
-func TestJobOutput(t *testing.T) {
+func TestStreamReassemblesLinesAndKeepsTail(t *testing.T) {
 	t.Parallel()
 	var out, logs bytes.Buffer
 	a := cli.NewApp(nil, &out, &logs, nil)
@@ -21,6 +20,7 @@ func TestJobOutput(t *testing.T) {
 	printed := a.NewAsyncWriter(&out)
 	s := newStream(a, printed, "j", stdout, last)
 	long := strings.Repeat("x", maxLineBytes)
+
 	for _, piece := range []string{"on", "e\ntwo\r\n\n", "thr", "ee", "\n" + long, "\n", long + "yz\nend"} {
 		n, err := s.Write([]byte(piece))
 		require.Equal(t, n, len(piece))
@@ -29,44 +29,51 @@ func TestJobOutput(t *testing.T) {
 	s.close()
 	s.close()
 	printed.Close()
+
 	want := "j | one\nj | two\nj | \nj | three\nj | " + long + "\nj | " + long + "\nj | yz\nj | end\n"
-	if out.String() != want || logs.Len() > 0 {
-		t.Errorf("got %d bytes, want %d; %q", out.Len(), len(want), logs.String())
-	}
-	// a long line before would be too much
-	assert.Equal(t, last.String(), "yz\nend")
+	assert.Equal(t, out.String(), want)
+	assert.Equal(t, logs.String(), "")
+	assert.Equal(t, last.String(), "yz\nend", "the preceding long line doesn't fit")
+
+	const line = "0123456789"
 	for range 300 {
-		last.add([]byte("0123456789"), stdout, clitest.Now)
+		last.add([]byte(line), stdout, clitest.Now)
 	}
 	got := last.String()
 	require.LessOrEqual(t, len(got), maxTailBytes)
-	assert.GreaterOrEqual(t, len(got), maxTailBytes-11)
+	assert.GreaterOrEqual(t, len(got), maxTailBytes-len(line+"\n"))
 }
 
-// Lines of both streams that come at the same time end with the error.
-func TestTailOfBothStreams(t *testing.T) {
+func TestTailPutsStderrAfterSimultaneousStdout(t *testing.T) {
 	t.Parallel()
 	last := &tail{}
-	for _, line := range []struct {
-		text, stream string
-		after        time.Duration
-	}{{"warning", stderr, 0}, {"disk is full", stderr, time.Second}, {"write the file", stdout, time.Second + time.Millisecond}, {"exits", stdout, 2 * time.Second}} {
-		last.add([]byte(line.text), line.stream, clitest.Now.Add(line.after))
-	}
+
+	last.add([]byte("warning"), stderr, clitest.Now)
+	last.add([]byte("disk is full"), stderr, clitest.Now.Add(time.Second))
+	last.add([]byte("write the file"), stdout, clitest.Now.Add(time.Second+time.Millisecond))
+	last.add([]byte("exits"), stdout, clitest.Now.Add(2*time.Second))
+
 	assert.Equal(t, last.String(), "warning\nwrite the file\ndisk is full\nexits")
 }
 
-// Control characters of a command are for its own terminal, not for that of an operator.
-func TestControlCharactersOnATerminal(t *testing.T) {
+// A job's output must not control the operator's terminal.
+func TestStreamEscapesControlCharactersOnTerminal(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct {
+	for name, tt := range map[string]struct {
 		onTerminal bool
 		want       string
-	}{{true, "j | a\tb\\x1b[2J\\x9bc\n"}, {false, "j | a\tb\x1b[2J\x9bc\n"}} {
-		var out bytes.Buffer
-		s := &jobStream{job: "j", tail: &tail{}, to: &out, onTerminal: tt.onTerminal}
-		_, err := s.Write([]byte("a\tb\x1b[2J\x9bc\n"))
-		require.NoError(t, err, tt.onTerminal)
-		assert.Equal(t, out.String(), tt.want, tt.onTerminal)
+	}{
+		"terminal": {onTerminal: true, want: "j | a\tb\\x1b[2J\\x9bc\n"},
+		"pipe":     {want: "j | a\tb\x1b[2J\x9bc\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out bytes.Buffer
+			s := &jobStream{job: "j", tail: &tail{}, to: &out, onTerminal: tt.onTerminal}
+
+			_, err := s.Write([]byte("a\tb\x1b[2J\x9bc\n"))
+
+			require.NoError(t, err)
+			assert.Equal(t, out.String(), tt.want)
+		})
 	}
 }

@@ -16,47 +16,53 @@ import (
 
 func TestUpgradeSchedule(t *testing.T) { clitest.Upgrade(t, testMixedSchedule) }
 
-// testMixedSchedule: each tick is run once, and both versions tell the same of it.
+// Each job runs once per scheduled time, and both versions report the same history.
 func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 	const command = "shell: echo $LOCKKEEPER_NAME $LOCKKEEPER_SCHEDULED >> OUT}\n"
-	const every = 5 * time.Second // longer than a busy machine holds up both processes
-	jobs := "  - {name: quiet, every: 24h, " + command + "  - {name: zoned, cron: '* * * * *', timezone: Europe/Berlin, " + command
+	const every = 5 * time.Second // longer than a loaded host stalls both schedulers
+	jobs := "  - {name: quiet, every: 24h, " + command
+	jobs += "  - {name: zoned, cron: '* * * * *', timezone: Europe/Berlin, " + command
 	for i := range 5 {
-		jobs += fmt.Sprintf("  - {name: guarded%d, every: %s, %s  - {name: leader%d, every: %s, leader: true, %s", i, every, command, i, every, command)
+		jobs += fmt.Sprintf("  - {name: guarded%d, every: %s, %s", i, every, command)
+		jobs += fmt.Sprintf("  - {name: leader%d, every: %s, leader: true, %s", i, every, command)
 	}
 	f := newFleet(t, jobs)
 	both := []clitest.Version{first, second}
 
-	// The job with a time zone has run before, so that the first process finds a tick that is due.
+	// The job with a time zone has run before, so the first scheduler finds it overdue.
 	f.server.Do(t, "HSET", "lockkeeper:schedule:{nightly/zoned}:state", "when", "cron * * * * * Europe/Berlin",
 		"last", strconv.FormatInt(time.Now().Add(-10*time.Minute).UnixMilli(), 10))
-	a := first.Start(t, f.args("run", "--finish=1h")...) // a leader's run that is cut short would be repeated
-	f.writes("schedule:{nightly/zoned} ")
-	f.sees(a)
-	f.sees(second.Start(t, f.args("run")...))
+	leader := first.Start(t, f.args("run", "--finish=1h")...) // an interrupted leader run would be repeated
+	f.waitForOutput("schedule:{nightly/zoned} ")
+	f.waitForScheduler(leader)
+	f.waitForScheduler(second.Start(t, f.args("run")...))
+
 	from := time.Now()
 	for i, v := range both {
 		other := both[1-i]
 		v.Program(t, f.args("ls")...).Assert(t, cli.ExitOK, "OK: 2 processes run 12 jobs\n", "")
 		v.Program(t, f.args("pause quiet", "--reason=upgrade")...).Assert(t, cli.ExitOK, "quiet is paused until ", "")
 		other.Program(t, f.args("ls")...).Assert(t, cli.ExitOK, "JOB PAUSED: quiet ", "")
-		v.Program(t, f.args("trigger quiet", "--wait")...).Assert(t, cli.ExitOK, v.Wording("quiet has ended well on ", "quiet succeeded on "), "")
-		other.Program(t, f.args("resume quiet")...).Assert(t, cli.ExitOK, other.Wording("quiet goes on", "quiet resumed"), "")
+		succeeded := v.Wording("quiet has ended well on ", "quiet succeeded on ")
+		v.Program(t, f.args("trigger quiet", "--wait")...).Assert(t, cli.ExitOK, succeeded, "")
+		resumed := other.Wording("quiet goes on", "quiet resumed")
+		other.Program(t, f.args("resume quiet")...).Assert(t, cli.ExitOK, resumed, "")
 	}
-	shared := f.runsAll(every, from)
+
+	shared := f.waitForAllJobs(every, from)
 	stopping := time.Now()
-	a.Stop()
+	leader.Stop()
 	stopped := time.Now()
-	last := f.runsAll(every, stopped)
+	last := f.waitForAllJobs(every, stopped)
 
 	for _, j := range f.status().Jobs {
 		var ran []string
 		var forfeited time.Time // the tick of a guarded job that was claimed during the shutdown, and so never runs
 		for _, v := range both {
-			redistest.WaitFor(t, "the history of "+j.Name+" has what was run", func() bool {
+			redistest.WaitFor(t, "the history of "+j.Name+" matches its output", func() bool {
 				var history []schedule.Run
 				v.Read(t, &history, f.args("history "+j.Name)...)
-				var told []string
+				var recorded []string
 				for _, r := range slices.Backward(history) {
 					// With --finish, a shutdown interrupts only an attempt whose command hasn't started. That attempt
 					// is lost if the scheduler didn't wait for the reply to its claim.
@@ -67,27 +73,27 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 						}
 						continue
 					}
-					told = append(told, r.Scheduled.Format(time.RFC3339Nano))
+					recorded = append(recorded, r.Scheduled.Format(time.RFC3339Nano))
 				}
-				ran = f.ticks(j.Name)
-				return slices.Equal(told, ran)
+				ran = f.scheduledTimes(j.Name)
+				return slices.Equal(recorded, ran)
 			})
 		}
-		if len(slices.Compact(slices.Clone(ran))) != len(ran) {
-			t.Errorf("%s has run a tick twice: %q", j.Name, ran)
-		}
+
+		assertNoRepeats(t, ran, j.Name)
 		for tick := shared; j.When == "every "+every.String() && !tick.After(last); tick = tick.Add(every) {
 			if !slices.Contains(ran, tick.Format(time.RFC3339Nano)) && !tick.Equal(forfeited) {
-				t.Errorf("%s has not run the tick at %s, but %q", j.Name, tick, ran)
+				t.Errorf("%s: got runs %q, want one at %s", j.Name, ran, tick)
 			}
 		}
 	}
 }
 
-// runsAll waits until all jobs with an interval have run a tick after an instant, and returns that tick.
-func (f *fleet) runsAll(every time.Duration, after time.Time) (tick time.Time) {
+// waitForAllJobs waits until every job with this interval has finished a run that was due after the given time. It
+// returns that run's scheduled time.
+func (f *fleet) waitForAllJobs(every time.Duration, after time.Time) (tick time.Time) {
 	f.t.Helper()
-	f.until("all jobs have run", func(s *status) bool {
+	f.waitForStatus("all jobs have run", func(s *status) bool {
 		return !slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool {
 			if j.When != "every "+every.String() {
 				return false
@@ -102,10 +108,10 @@ func (f *fleet) runsAll(every time.Duration, after time.Time) (tick time.Time) {
 	return tick
 }
 
-// ticks returns the ticks that a job has told, in their order.
-func (f *fleet) ticks(job string) (list []string) {
+// scheduledTimes returns the scheduled times that a job has written to the output file, in order.
+func (f *fleet) scheduledTimes(job string) (list []string) {
 	f.t.Helper()
-	for _, line := range f.written() {
+	for _, line := range f.outputLines() {
 		if name, tick, _ := strings.Cut(line, " "); name == "schedule:{nightly/"+job+"}" {
 			list = append(list, tick)
 		}

@@ -15,7 +15,10 @@ import (
 )
 
 // slowJob ignores a stop, and ends once OUT.go exists. Its lock outlasts any outage.
-const slowJob = `  - {name: slow, every: 24h, grace: 1h, shell: "trap '' TERM; echo first; until [ -e OUT.go ]; do sleep 0.05; done; echo last; echo ended >> OUT"}
+const slowJob = `  - name: slow
+    every: 24h
+    grace: 1h
+    shell: "trap '' TERM; echo first; until [ -e OUT.go ]; do sleep 0.05; done; echo last; echo ended >> OUT"
 ttl: 1h
 `
 
@@ -27,7 +30,7 @@ type waits struct {
 	printed             func() string // by logs
 }
 
-// startWaits starts the run, and returns when all commands wait for it.
+// startWaits triggers slowJob, and returns once all three commands are waiting for it.
 func (f *fleet) startWaits(stopArgs ...string) waits {
 	f.t.Helper()
 	start := func(verb string, more ...string) (*clitest.Process, func() string) {
@@ -38,56 +41,58 @@ func (f *fleet) startWaits(stopArgs ...string) waits {
 		cmd.Stdout = stdout
 		return clitest.StartCommand(f.t, cmd), func() string { return clitest.ReadFile(f.t, stdout.Name()) }
 	}
+
 	var w waits
-	var said func() string
-	f.runs()
+	var stopOutput func() string
+	f.startAndWait()
 	w.trigger, _ = start("trigger slow --wait")
-	f.until("the job runs", func(s *status) bool { return s.Jobs[0].Running != nil })
+	f.waitForStatus("the job runs", func(s *status) bool { return s.Jobs[0].Running != nil })
 	w.logs, w.printed = start("logs slow --follow")
-	w.stop, said = start("stop slow", stopArgs...)
-	redistest.WaitFor(f.t, "the commands wait", func() bool { return w.printed() == "first\n" && said() != "" })
+	w.stop, stopOutput = start("stop slow", stopArgs...)
+	redistest.WaitFor(f.t, "the commands wait", func() bool { return w.printed() == "first\n" && stopOutput() != "" })
 	return w
 }
 
 func (w waits) all() []*clitest.Process { return []*clitest.Process{w.trigger, w.logs, w.stop} }
 
-func (w waits) noticeOutage() {
+func (w waits) waitForOutageNotice() {
 	for _, process := range w.all() {
 		process.WaitForLog(waitsForRedis)
 	}
 }
 
-func wantEnd(t *testing.T, process *clitest.Process, code int, said string) {
+func assertExit(t *testing.T, process *clitest.Process, code int, message string) {
 	t.Helper()
-	if got := process.WaitForExit(); got != code || !strings.Contains(process.Stderr(), said) {
-		t.Errorf("%q: exit code %d, want %d and %q:\n%s", process.Cmd.Args, got, code, said, process.Stderr())
-	}
+	assert.Equal(t, process.WaitForExit(), code, process.Cmd.Args)
+	process.AssertLogged(t, message)
 }
 
-// The run ends while Redis is away, and Redis loads its data slowly.
-func TestWaitsGoOnThroughARestart(t *testing.T) {
+// The run ends while Redis is down, and Redis then loads its data slowly.
+func TestWaitsSurviveRedisRestart(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "0")
 	f.server.Do(t, "EVAL", "for i = 1, 50 do redis.call('SET', i, redis.sha1hex(i):rep(50)) end", "0")
 	f.server.Do(t, "CONFIG", "SET", "rdbcompression", "no")
 	f.server.Do(t, "SAVE")
+
 	f.server.Kill()
-	w.noticeOutage()
+	w.waitForOutageNotice()
 	f.touch(".go")
-	f.writes("ended")
+	f.waitForOutput("ended")
+
 	slowLoad := []string{"--key-load-delay", "10000"}
 	if !redistest.IsRedis6(t) { // it lacks this setting, so it is unresponsive instead of replying LOADING
 		slowLoad = append(slowLoad, "--loading-process-events-interval-bytes", "1024")
 	}
 	f.server.Restart(slowLoad...)
+
 	for _, process := range w.all() {
-		if code := process.WaitForExit(); code == cli.ExitUnavailable || strings.Count(process.Stderr(), waitsForRedis) != 1 {
-			t.Errorf("%q: exit code %d:\n%s", process.Cmd.Args, code, process.Stderr())
-		}
+		assert.NotEqual(t, process.WaitForExit(), cli.ExitUnavailable, process.Cmd.Args)
+		assert.Equal(t, strings.Count(process.Stderr(), waitsForRedis), 1, process.Cmd.Args)
 	}
-	wantEnd(t, w.stop, cli.ExitOK, "")
-	wantEnd(t, w.logs, cli.ExitOK, "the run ended after")
+	assertExit(t, w.stop, cli.ExitOK, "")
+	assertExit(t, w.logs, cli.ExitOK, "the run ended after")
 	assert.Equal(t, w.printed(), "first\nlast\n")
 }
 
@@ -95,74 +100,89 @@ func TestWaitsEndIfRedisHasLostTheRun(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "0")
+
 	f.server.Kill()
-	w.noticeOutage()
+	w.waitForOutageNotice()
 	f.server.Restart()
-	wantEnd(t, w.trigger, cli.ExitFailed, "is gone from Redis")
-	wantEnd(t, w.logs, cli.ExitFailed, "is gone from Redis")
-	wantEnd(t, w.stop, cli.ExitFailed, "its result is not in the history")
+
+	assertExit(t, w.trigger, cli.ExitFailed, "is gone from Redis")
+	assertExit(t, w.logs, cli.ExitFailed, "is gone from Redis")
+	assertExit(t, w.stop, cli.ExitFailed, "its result is not in the history")
 }
 
-func TestWaitsEndAtARefusal(t *testing.T) {
+func TestWaitsEndOnPermissionError(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "0")
+
 	f.server.Do(t, "ACL", "SETUSER", "default", "-evalsha")
+
 	for _, process := range w.all() {
-		wantEnd(t, process, cli.ExitUnavailable, "NOPERM")
+		assertExit(t, process, cli.ExitUnavailable, "NOPERM")
 	}
 }
 
-func TestWaitsEndAtASignal(t *testing.T) {
+func TestWaitsEndOnSignal(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "0")
 	f.server.Kill()
-	w.noticeOutage()
+	w.waitForOutageNotice()
+
 	for _, process := range w.all() {
 		process.SendSignal(syscall.SIGINT)
 	}
-	wantEnd(t, w.trigger, cli.ExitFailed, "interrupted")
-	wantEnd(t, w.logs, cli.ExitOK, "")
-	wantEnd(t, w.stop, cli.ExitFailed, "interrupted")
+
+	assertExit(t, w.trigger, cli.ExitFailed, "interrupted")
+	assertExit(t, w.logs, cli.ExitOK, "")
+	assertExit(t, w.stop, cli.ExitFailed, "interrupted")
+
 	for _, verb := range []string{"logs slow --follow", "logs slow --follow --run 5", "stop slow", "trigger slow --wait"} {
 		f.schedule(verb).Assert(t, cli.ExitUnavailable, "", "no answer from Redis")
 	}
 }
 
-func TestWaitEndsAtItsTimeLimit(t *testing.T) {
+func TestWaitTimesOutDuringOutage(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "3s")
+
 	f.server.Kill()
-	said := "did not finish within 3s" // if the machine is so busy that the time is over already
-	w.stop.WaitForExit()               // waits for the end of the process
+	w.stop.WaitForExit()
+
+	message := "did not finish within 3s" // on a loaded host, the timeout can precede the outage
 	if strings.Contains(w.stop.Stderr(), waitsForRedis) {
-		said = "timed out after 3s without learning whether the run of slow has ended"
+		message = "timed out after 3s without learning whether the run of slow has ended"
 	}
-	wantEnd(t, w.stop, cli.ExitTimeout, said)
+	assertExit(t, w.stop, cli.ExitTimeout, message)
 }
 
 func TestLogsFollowThroughAFailover(t *testing.T) {
 	t.Parallel()
 	sentinel := redistest.StartSentinel(t)
 	f := &fleet{t: t, out: filepath.Join(t.TempDir(), "out")}
-	file := f.with(slowJob)
-	env := []string{"LOCKKEEPER_REDIS=redis-sentinel://" + strings.Join(sentinel.Addrs(), ",") + "/" + redistest.SentinelName}
+	file := f.writeConfig(slowJob)
+	url := "redis-sentinel://" + strings.Join(sentinel.Addrs(), ",") + "/" + redistest.SentinelName
+	env := []string{"LOCKKEEPER_REDIS=" + url}
 	clitest.Start(t, env, "schedule", "run", "-f", file)
 	redistest.WaitFor(t, "the job is triggered", func() bool {
 		return clitest.RunWithEnv(t, env, "schedule", "trigger", "nightly/slow").Code == cli.ExitOK
 	})
+
 	var stdout strings.Builder
 	cmd := clitest.Command(t, env, "schedule", "logs", "nightly/slow", "--follow")
 	cmd.Stdout = &stdout
 	logs := clitest.StartCommand(t, cmd)
 	logs.WaitForLog("started at")
-	redistest.WaitFor(t, "the output arrives", func() bool { return clitest.RunWithEnv(t, env, "schedule", "logs", "nightly/slow").Stdout == "first\n" })
+	redistest.WaitFor(t, "the output arrives", func() bool {
+		return clitest.RunWithEnv(t, env, "schedule", "logs", "nightly/slow").Stdout == "first\n"
+	})
+
 	sentinel.WaitForStable()
 	sentinel.Primary().Kill()
 	logs.WaitForLog(waitsForRedis)
 	f.touch(".go")
-	wantEnd(t, logs, cli.ExitOK, "the run ended after")
+
+	assertExit(t, logs, cli.ExitOK, "the run ended after")
 	assert.Equal(t, stdout.String(), "first\nlast\n")
 }

@@ -15,54 +15,52 @@ func TestWatcherWaitsForChangesToSettle(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	must := func(err error) {
-		t.Helper()
-		require.NoError(t, err)
-	}
-	write := func(name, text string) { must(os.WriteFile(in(name), []byte(text), 0o600)) }
+	write := func(name, text string) { overwrite(t, in(name), text) }
 	swapData := func(version string) { // as the kubelet updates a ConfigMap volume
-		must(os.Mkdir(in(version), 0o700))
+		require.NoError(t, os.Mkdir(in(version), 0o700))
 		write(version+"/file", version)
-		must(os.Symlink(version, in("..data_tmp")))
-		must(os.Rename(in("..data_tmp"), in("..data")))
+		require.NoError(t, os.Symlink(version, in("..data_tmp")))
+		require.NoError(t, os.Rename(in("..data_tmp"), in("..data")))
 	}
+
 	parse := func(text []byte, _ string) (*config.Schedule, error) {
 		return &config.Schedule{Name: string(text)}, nil
 	}
 	w := &watcher{source: &source{path: in("file"), parse: parse}}
+
 	now := time.Now()
-	wantReady := func(after time.Duration, want bool) {
+	const ready, notReady = true, false
+	requireReady := func(after time.Duration, want bool) {
 		t.Helper()
 		now = now.Add(after)
-		if got := w.poll(now); got != want {
-			t.Fatalf("poll returned %t for %q", got, w.latest.text)
-		}
+		got := w.poll(now)
+		require.Equal(t, got, want, string(w.latest.text))
 	}
-	wantOneLoad := func(want string) {
+	assertLoadsOnce := func(want string) {
 		t.Helper()
-		wantReady(watchEvery, false)
-		wantReady(settleTime, true)
+		requireReady(watchEvery, notReady)
+		requireReady(settleTime, ready)
 		got, err := w.load()
-		must(err)
+		require.NoError(t, err)
 		assert.Equal(t, got.Name, want)
-		wantReady(time.Hour, false)
+		requireReady(time.Hour, notReady)
 	}
 
 	swapData("v1")
-	must(os.Symlink("..data/file", in("file")))
-	wantOneLoad("v1")
+	require.NoError(t, os.Symlink("..data/file", in("file")))
+	assertLoadsOnce("v1")
 	swapData("v2")
-	wantOneLoad("v2")
+	assertLoadsOnce("v2")
 
-	must(os.Rename(in("file"), in("file~"))) // as an editor saves
-	wantReady(watchEvery, false)
+	require.NoError(t, os.Rename(in("file"), in("file~"))) // as an editor saves
+	requireReady(watchEvery, notReady)
 	for _, partial := range []string{"", "s", "sl", "slo"} {
 		write("file", partial)
-		wantReady(watchEvery, false)
-		wantReady(watchEvery, false)
+		requireReady(watchEvery, notReady)
+		requireReady(watchEvery, notReady)
 	}
 	write("file", "slow")
-	wantOneLoad("slow")
+	assertLoadsOnce("slow")
 }
 
 func TestWatcherNeedsARegularFile(t *testing.T) {
