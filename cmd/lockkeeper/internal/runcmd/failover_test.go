@@ -2,8 +2,8 @@ package runcmd
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,50 +17,58 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-func TestPauseIsNoConflict(t *testing.T) {
+func TestFailoverPauseIsNotAConflict(t *testing.T) {
 	for _, quiet := range []bool{false, true} {
-		r := &lockedRun{App: &cli.App{}, lockedFlags: &lockedFlags{quiet: quiet, conflict: 0}}
-		err := r.acquireError(&lockkeeper.HeldError{Name: "x", Paused: true, Left: time.Minute})
-		assert.Equal(t, cli.ExitCode(err), cli.ExitUnavailable, quiet)
-		assert.Contains(t, err.Error(), "no lock is granted for 1m", quiet)
+		t.Run(fmt.Sprint("quiet=", quiet), func(t *testing.T) {
+			run := &lockedRun{App: &cli.App{}, lockedFlags: &lockedFlags{quiet: quiet, conflict: 0}}
+
+			err := run.acquireError(&lockkeeper.HeldError{Name: "x", Paused: true, Left: time.Minute})
+
+			assert.Equal(t, cli.ExitCode(err), cli.ExitUnavailable)
+			assert.ErrorContains(t, err, "no lock is granted for 1m")
+		})
 	}
 }
 
-func TestQuietStillWarnsOfAMissingRight(t *testing.T) {
+func TestQuietStillWarnsOfMissingPermission(t *testing.T) {
 	var out bytes.Buffer
 	r := &lockedRun{App: &cli.App{}, lockedFlags: &lockedFlags{quiet: true}}
 	r.Log = slog.New(slog.NewJSONHandler(&out, nil))
+
 	r.clientLog().Warn("shown", "error", replication.ErrCantWait)
 	r.clientLog().Warn("hidden", "error", replication.ErrNotReplicated)
+
 	log := out.String()
 	assert.Contains(t, log, "shown")
 	assert.NotContains(t, log, "hidden")
 }
 
-// --wait is about other holders, so the command runs although a replica has just stopped answering.
-func TestRunWaitsForASilentReplica(t *testing.T) {
+// --wait limits only the wait for other holders, so the command runs even if a replica has just stopped responding.
+func TestRunWaitsForUnresponsiveReplica(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	for _, sentinel := range s.Sentinels { // the default, with which a Sentinel gives a replica up after 5 s
+	for _, sentinel := range s.Sentinels { // the default, with which Sentinel gives up on a replica after 5 s
 		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "30000")
 	}
 	env := []string{"LOCKKEEPER_REDIS=redis-sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name}
 	clitest.RunWithEnv(t, env, "run", "--min-hold", "1h", "held", "--", "true").Assert(t, cli.ExitOK, "", "")
+
 	primary := s.Primary()
 	for _, server := range s.Servers {
 		if server != primary {
 			server.Pause()
 		}
 	}
+
 	var runs []*clitest.Process
-	for i, flags := range []string{"--wait 0", "--wait 2s", "--wait 0 --slots 2", "--wait 2s --shared", "--wait 0 --ttl 3s"} {
-		args := slices.Concat([]string{"run"}, strings.Fields(flags), []string{strconv.Itoa(i), "--", "sh", "-c", "exit 7"})
+	flagSets := []string{"--wait 0", "--wait 2s", "--wait 0 --slots 2", "--wait 2s --shared", "--wait 0 --ttl 3s"}
+	for i, flags := range flagSets {
+		args := append(strings.Fields("run "+flags), strconv.Itoa(i), "--", "sh", "-c", "exit 7")
 		runs = append(runs, clitest.Start(t, env, args...))
 	}
+
 	clitest.RunWithEnv(t, env, "run", "--wait", "0", "held", "--", "true").Assert(t, cli.ExitTimeout, "", "is held by")
 	for i, run := range runs {
-		if code := run.WaitForExit(); code != 7 {
-			t.Errorf("command %d has not run: exit code %d, %s", i, code, run.Stderr())
-		}
+		assert.Equal(t, run.WaitForExit(), 7, "the command must run", flagSets[i])
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
@@ -30,17 +29,15 @@ func TestKillDeadlinePrecedesKeyExpiry(t *testing.T) {
 			defer locks.Close(t.Context())
 			lease, err := locks.Mutex("x").Try(t.Context())
 			require.NoError(t, err)
+
 			command := r.newChild(lease)
-			if command.KillDeadline == nil {
-				t.Fatal("the lease does not bound SIGKILL")
-			}
+			require.True(t, command.KillDeadline != nil, "the lease must bound SIGKILL")
 			time.Sleep(ttl / 2) // the deadline must follow renewals
-			if grace := command.KillDeadline().Sub(lease.Deadline()); grace != ttl/6 {
-				t.Errorf("--ttl %s: SIGKILL is due %s after the lease expires, want %s", ttl, grace, ttl/6)
-			}
-			if spare := server.TTL("lockkeeper:x") - time.Until(command.KillDeadline()); spare < ttl/10 {
-				t.Errorf("--ttl %s: SIGKILL is due %s before the key expires, want at least %s", ttl, spare, ttl/10)
-			}
+
+			grace := command.KillDeadline().Sub(lease.Deadline())
+			assert.Equal(t, grace, ttl/6, "time from lease expiry to SIGKILL", ttl)
+			margin := server.TTL("lockkeeper:x") - time.Until(command.KillDeadline())
+			assert.GreaterOrEqual(t, margin, ttl/10, "time from SIGKILL to key expiry", ttl)
 		})
 	}
 }
@@ -61,14 +58,16 @@ func TestRunFrozenUntilJustBeforeExpiry(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
-	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
-	pid := pid(process)
+	process := startScript(t, server.URL(), ignoreSIGTERM, "--ttl", "30s", "x")
+	pid := waitForPID(process)
+
 	process.SendSignal(syscall.SIGSTOP)
-	redistest.WaitFor(t, "less than the grace period of 5 s is left", func() bool { return script.Number(server.Do(t, "PTTL", "lockkeeper:x")) < 4000 })
+	redistest.WaitFor(t, "less than the grace period of 5 s is left", func() bool {
+		return script.Number(server.Do(t, "PTTL", "lockkeeper:x")) < 4000
+	})
 	process.SendSignal(syscall.SIGCONT)
-	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
-	if alive(t, pid) {
-		t.Error("the command outlived its lock")
-	}
+	redistest.WaitFor(t, "the lock is free", func() bool { return !isHeld(t, server, "x") })
+
+	assert.False(t, isRunning(t, pid), "the command outlived its lock")
 	assert.Equal(t, process.WaitForExit(), cli.ExitLost)
 }

@@ -13,58 +13,66 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-func TestRunMetrics(t *testing.T) {
+func TestRunMetricsTrackLockState(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	const untilHUP = "trap 'exit 3' HUP; echo ready >&2; while :; do sleep 0.1; done"
-	args := func(more ...string) []string {
-		return slices.Concat([]string{"run", "--redis", server.URL(), "--ttl", "10s", "--on-lost", "ignore"}, clitest.WithMetrics, more)
-	}
-	first := clitest.Start(t, nil, args("x\xff", "--", "sh", "-c", untilHUP)...)
+	const name = "x\xff" // not valid UTF-8
+	const leader = `lockkeeper_leader{name="\"x\\xff\""} `
+	args := slices.Concat(clitest.WithMetrics, []string{"--ttl", "10s", "--on-lost", "ignore", name})
+
+	first := startScript(t, server.URL(), exitOnSIGHUP(3), args...)
 	first.WaitForLog("ready")
-	first.WaitForMetrics(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_leases 1", "lockkeeper_leases_lost_total 0", "lockkeeper_wait_seconds_count 1",
-		`lockkeeper_renewals_total{result="failed"} 0`)
-	second := clitest.Start(t, nil, args("x\xff", "--", "sh", "-c", untilHUP)...)
+	first.WaitForMetrics(leader+"1", "lockkeeper_leases 1", "lockkeeper_leases_lost_total 0",
+		"lockkeeper_wait_seconds_count 1", `lockkeeper_renewals_total{result="failed"} 0`)
+
+	second := startScript(t, server.URL(), exitOnSIGHUP(3), args...)
 	second.WaitForLog("waiting for")
-	second.WaitForMetrics(`lockkeeper_leader{name="\"x\\xff\""} 0`, "lockkeeper_leases 0", "lockkeeper_wait_seconds_count 0")
-	for path, want := range map[string]string{"/healthz": "OK", "/readyz": "OK", "/check/lock/x%FF": `"x\xff" is held by`} {
-		if code, body := second.Get(path); code != http.StatusOK || !strings.HasPrefix(body, want) {
-			t.Errorf("%s: %d, %s", path, code, body)
+	second.WaitForMetrics(leader+"0", "lockkeeper_leases 0", "lockkeeper_wait_seconds_count 0")
+	wantBodies := map[string]string{"/healthz": "OK", "/readyz": "OK", "/check/lock/x%FF": `"x\xff" is held by`}
+	for path, want := range wantBodies {
+		code, body := second.Get(path)
+		assert.Equal(t, code, http.StatusOK, path)
+		if !strings.HasPrefix(body, want) {
+			t.Errorf("%s: got %q, want prefix %q", path, body, want)
 		}
 	}
 
 	// The lock is lost, and the command continues.
-	server.Do(t, "DEL", "lockkeeper:x\xff")
-	first.WaitForMetrics("lockkeeper_leases_lost_total 1", "lockkeeper_leases 0", `lockkeeper_leader{name="\"x\\xff\""} 0`)
+	server.Do(t, "DEL", "lockkeeper:"+name)
+	first.WaitForMetrics("lockkeeper_leases_lost_total 1", "lockkeeper_leases 0", leader+"0")
 	second.WaitForLog("ready")
-	second.WaitForMetrics(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_wait_seconds_count 1")
+	second.WaitForMetrics(leader+"1", "lockkeeper_wait_seconds_count 1")
 	assert.Equal(t, first.SignalAndWait(syscall.SIGHUP), 3)
 
 	server.Kill()
-	redistest.WaitFor(t, "it is not ready", func() bool {
+	redistest.WaitFor(t, "/readyz reports the outage without the address", func() bool {
 		code, body := second.Get("/readyz")
-		return code == http.StatusServiceUnavailable && strings.HasPrefix(body, "no usable answer from Redis since 2") && !strings.Contains(body, "127.0.0.1")
+		reportsOutage := strings.HasPrefix(body, "no usable answer from Redis since 2")
+		return code == http.StatusServiceUnavailable && reportsOutage && !strings.Contains(body, "127.0.0.1")
 	})
+
 	code, _ := second.Get("/healthz")
 	assert.Equal(t, code, http.StatusOK)
 }
 
-// TestRunMetricsAddressTaken: run reports a taken address before it touches anything.
-func TestRunMetricsAddressTaken(t *testing.T) {
+func TestRunFailsEarlyIfMetricsAddressIsInUse(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t) // the server has the port
+	server := redistest.Start(t) // occupies the port
+
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--metrics", server.Addr(), "x", "--", "echo", "never")
-	r.Assert(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": bind: address already in use; use a local address with a free port`)
-	if keys := server.Do(t, "DBSIZE"); r.Stdout != "" || keys != int64(0) {
-		t.Errorf("it has said %q, and Redis has %v keys", r.Stdout, keys)
-	}
+
+	const reason = "bind: address already in use; use a local address with a free port"
+	r.Assert(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": `+reason)
+	assert.Equal(t, r.Stdout, "")
+	assert.Equal(t, server.Do(t, "DBSIZE").(int64), 0)
 }
 
-// TestRunMetricsFromEnvironment: the command can call lockkeeper run itself, although the address is taken.
-func TestRunMetricsFromEnvironment(t *testing.T) {
+// Otherwise, a nested lockkeeper run would find the address in use.
+func TestRunHidesMetricsAddressFromCommand(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), "LOCKKEEPER_RUN_METRICS=127.0.0.1:0", "LOCKKEEPER_LOG_LEVEL=debug"}
 	cmd := clitest.Command(t, env, "run", "x", "--", "sh", "-c", `echo "address:$LOCKKEEPER_RUN_METRICS"`)
+
 	clitest.RunCommand(t, cmd).Assert(t, 0, "address:\n", "serves metrics")
 }

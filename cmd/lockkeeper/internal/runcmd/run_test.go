@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,225 +25,278 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-func TestRunUsage(t *testing.T) {
+// The exit codes of a POSIX shell.
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
+	exitSignal        = 128 // plus the signal's number
+)
+
+// heldByWeb1 is the value of a lock that web1/42 holds with fencing token 7.
+const heldByWeb1 = "lk1:a.b:7:1700000000000000:web1/42"
+
+// ignoreSIGTERM is a script that only SIGKILL can stop. It prints the PID of a child that also ignores SIGTERM.
+const ignoreSIGTERM = "trap '' TERM; sleep 600 & echo pid $! >&2; while :; do sleep 1; done"
+
+// exitOnSIGHUP returns a script that logs "ready" and runs until it receives SIGHUP.
+func exitOnSIGHUP(code int) string {
+	return fmt.Sprintf("trap 'exit %d' HUP; echo ready >&2; while :; do sleep 0.1; done", code)
+}
+
+// startScript starts a shell script under lockkeeper run. args holds the flags and the lock name.
+func startScript(t *testing.T, url, script string, args ...string) *clitest.Process {
+	t.Helper()
+	args = slices.Concat([]string{"run", "--redis", url}, args, []string{"--", "sh", "-c", script})
+	return clitest.Start(t, nil, args...)
+}
+
+func isHeld(t *testing.T, server *redistest.Server, name string) bool {
+	t.Helper()
+	return server.Do(t, "EXISTS", "lockkeeper:"+name).(int64) == 1
+}
+
+func TestRunRejectsInvalidUsage(t *testing.T) {
 	t.Parallel()
 	const example = "example: lockkeeper run nightly-report -- ./report.sh --all"
 	for args, want := range map[string]string{
-		"":                                    "missing lock name before --; " + example,
-		"-- ls":                               "missing lock name",
-		"x":                                   "missing command after --; " + example,
-		"x --":                                "missing command",
-		"x ls":                                "expected one lock name, followed by -- and the command; " + example,
-		"x ls -l":                             "unknown shorthand flag: 'l' in -l; put the command and its flags after --, for " + example,
-		"x y -- ls":                           "one lock name",
-		"--shell true x -- ls":                "--shell and a command after -- are mutually exclusive",
-		"--shell x -- ls":                     "use lockkeeper run --shell 'COMMAND' NAME",
-		"x --shell -- ls":                     "use lockkeeper run --shell 'COMMAND' NAME",
-		"--ttl 999ms x -- ls":                 "--ttl 999ms: must be at least 1s",
-		"--ttl 10s --grace 2s x -- l":         "--grace 2s requires --ttl 12s or more, so that the command exits before the lock expires",
-		"--wait -1s x -- ls":                  "--wait -1s: must not be negative",
-		"--wait 5 x -- ls":                    `--wait "5": expected a duration such as 5s, 10m or 1h; see lockkeeper run --help`,
-		"--wait 10min x -- ls":                `--wait "10min": expected a duration such as`,
-		"--conflict-exit-code no x -- ls":     "invalid syntax; see lockkeeper run --help",
-		"--wait 1ms x -- ls":                  "--wait 1ms: must be 0 or at least 100ms",
-		"--on-lost stop x -- ls":              `--on-lost "stop": must be terminate or ignore`,
+		"":          "missing lock name before --; " + example,
+		"-- ls":     "missing lock name",
+		"x":         "missing command after --; " + example,
+		"x --":      "missing command",
+		"x ls":      "expected one lock name, followed by -- and the command; " + example,
+		"x ls -l":   "unknown shorthand flag: 'l' in -l; put the command and its flags after --, for " + example,
+		"x y -- ls": "one lock name",
+
+		"--shell true x -- ls": "--shell and a command after -- are mutually exclusive",
+		"--shell x -- ls":      "use lockkeeper run --shell 'COMMAND' NAME",
+		"x --shell -- ls":      "use lockkeeper run --shell 'COMMAND' NAME",
+
+		"--ttl 999ms x -- ls": "--ttl 999ms: must be at least 1s",
+		"--ttl 10s --grace 2s x -- l": "--grace 2s requires --ttl 12s or more, " +
+			"so that the command exits before the lock expires",
+
+		"--wait -1s x -- ls":              "--wait -1s: must not be negative",
+		"--wait 5 x -- ls":                `--wait "5": expected a duration such as 5s, 10m or 1h; see lockkeeper run --help`,
+		"--wait 10min x -- ls":            `--wait "10min": expected a duration such as`,
+		"--conflict-exit-code no x -- ls": "invalid syntax; see lockkeeper run --help",
+		"--wait 1ms x -- ls":              "--wait 1ms: must be 0 or at least 100ms",
+		"--on-lost stop x -- ls":          `--on-lost "stop": must be terminate or ignore`,
+
 		"--min-hold 2s --max-hold 1s x -- ls": "--min-hold 2s is longer than --max-hold 1s",
 		"--conflict-exit-code 256 x -- ls":    "--conflict-exit-code 256: must be between 0 and 255",
-		"--slots 0 x -- ls":                   "--slots 0: must be between 1 and 10000",
-		"--slots 10001 x -- ls":               "--slots 10001: must be between 1 and 10000",
-		"--slots 2 --shared x -- ls":          "--slots and --shared are mutually exclusive",
-		"a}b -- ls":                           "braces must form a hash tag",
-		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; use a local address with a free port, such as --metrics 127.0.0.1:7576`,
+
+		"--slots 0 x -- ls":          "--slots 0: must be between 1 and 10000",
+		"--slots 10001 x -- ls":      "--slots 10001: must be between 1 and 10000",
+		"--slots 2 --shared x -- ls": "--slots and --shared are mutually exclusive",
+
+		"a}b -- ls": "braces must form a hash tag",
+		"--metrics 7576 x -- ls": `--metrics "7576": missing port in address; ` +
+			"use a local address with a free port, such as --metrics 127.0.0.1:7576",
 	} {
-		r := clitest.Run(t, append([]string{"run"}, strings.Fields(args)...)...)
-		r.Assert(t, cli.ExitUsage, "", want)
-		if strings.Count(r.Stderr, "\n") != 1 {
-			t.Errorf("%q: not one line: %q", args, r.Stderr)
-		}
+		t.Run(args, func(t *testing.T) {
+			r := clitest.Run(t, strings.Fields("run "+args)...)
+
+			r.Assert(t, cli.ExitUsage, "", want)
+			assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, r.Stderr)
+		})
 	}
 }
 
 func TestRunWarnsOfKilledBackgroundProcesses(t *testing.T) {
 	t.Parallel()
 	env := []string{"LOCKKEEPER_REDIS=" + redistest.Start(t).URL()}
-	r := clitest.RunCommand(t, clitest.Command(t, env, "run", "--quiet", "--shell", "nohup sleep 600 >/dev/null 2>&1 &", "deploy"))
+
+	r := clitest.RunWithEnv(t, env, "run", "--quiet", "--shell", "nohup sleep 600 >/dev/null 2>&1 &", "deploy")
+
 	r.Assert(t, 0, "", "were killed; start a daemon with setsid")
 }
 
-func TestRun(t *testing.T) {
+func TestRunForwardsEnvironmentStreamsAndExitCode(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), "SECRET=1"}
-	lockkeeper := func(args ...string) clitest.Result {
-		return clitest.RunCommand(t, clitest.Command(t, env, append([]string{"run"}, args...)...))
+	run := func(args ...string) clitest.Result {
+		return clitest.RunWithEnv(t, env, append([]string{"run"}, args...)...)
 	}
 
-	r := lockkeeper("x", "--", "sh", "-c", "echo $SECRET $LOCKKEEPER_NAME $LOCKKEEPER_FENCE $LOCKKEEPER_OWNER; echo oops >&2; exit 3")
+	const printEnv = "echo $SECRET $LOCKKEEPER_NAME $LOCKKEEPER_FENCE $LOCKKEEPER_OWNER"
+	r := run("x", "--", "sh", "-c", printEnv+"; echo oops >&2; exit 3")
 	words := strings.Fields(r.Stdout)
 	require.Equal(t, r.Code, 3)
 	require.Equal(t, r.Stderr, "oops\n")
 	require.Len(t, words, 4)
 	require.Equal(t, words[0], "1")
 	require.Equal(t, words[1], "x")
+
 	fence, err := strconv.ParseUint(words[2], 10, 64)
 	require.NoError(t, err)
 	assert.Contains(t, words[3], ".")
-	r = lockkeeper("--shell", "echo $((LOCKKEEPER_FENCE > "+strconv.FormatUint(fence, 10)+"))", "x")
+
+	r = run("--shell", fmt.Sprintf("echo $((LOCKKEEPER_FENCE > %d))", fence), "x")
 	r.Assert(t, 0, "1\n", "")
 
 	cmd := clitest.Command(t, env, "run", "x", "--", "cat")
 	cmd.Stdin = strings.NewReader("typed")
 	clitest.RunCommand(t, cmd).Assert(t, 0, "typed", "")
 
-	lockkeeper("x", "--", "lockkeeper-has-no-such-program").Assert(t, 127, "", "not found")
-	lockkeeper("x", "--", "echo a | wc").Assert(t, 127, "", "use lockkeeper run --shell")
-	lockkeeper("x", "--", "./report --all").Assert(t, 127, "", "use lockkeeper run --shell")
-	lockkeeper("x", "--", t.TempDir()).Assert(t, 126, "", "permission denied")
-	lockkeeper("x", "--", "sh", "-c", "kill -KILL $$").Assert(t, 128+9, "", "")
-	if held := server.Do(t, "EXISTS", "lockkeeper:x"); held != int64(0) {
-		t.Error("the lock is held after all of that")
-	}
+	run("x", "--", "lockkeeper-has-no-such-program").Assert(t, exitNotFound, "", "not found")
+	run("x", "--", "echo a | wc").Assert(t, exitNotFound, "", "use lockkeeper run --shell")
+	run("x", "--", "./report --all").Assert(t, exitNotFound, "", "use lockkeeper run --shell")
+	run("x", "--", t.TempDir()).Assert(t, exitNotExecutable, "", "permission denied")
+	run("x", "--", "sh", "-c", "kill -KILL $$").Assert(t, exitSignal+int(syscall.SIGKILL), "", "")
+	assert.False(t, isHeld(t, server, "x"), "every run must release the lock")
 }
 
-func TestRunConflict(t *testing.T) {
+func TestRunSkipsCommandIfLockIsHeld(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	server.Do(t, "SET", "lockkeeper:x", "lk1:a.b:7:1700000000000000:web1/42", "PX", "600000")
+	server.Do(t, "SET", "lockkeeper:x", heldByWeb1, "PX", "600000")
+
 	for _, tt := range []struct {
 		flags, want string
 		code        int
 	}{
-		{"--wait 0", `lockkeeper: "x" is held by web1/42 (fence 7), `, cli.ExitTimeout},
-		{"--wait 0 --conflict-exit-code 0", "is held by", 0},
-		{"--wait 0 -q --conflict-exit-code 9", "", 9},
+		{flags: "--wait 0", code: cli.ExitTimeout, want: `lockkeeper: "x" is held by web1/42 (fence 7), `},
+		{flags: "--wait 0 --conflict-exit-code 0", code: 0, want: "is held by"},
+		{flags: "--wait 0 -q --conflict-exit-code 9", code: 9},
 	} {
-		r := clitest.Run(t, append(strings.Fields("run --redis "+server.URL()+" "+tt.flags), "x", "--", "echo", "ran")...)
-		r.Assert(t, tt.code, "", tt.want)
-		if r.Stdout != "" || tt.want == "" && r.Stderr != "" {
-			t.Errorf("%s: %+v", tt.flags, r)
-		}
+		t.Run(tt.flags, func(t *testing.T) {
+			r := clitest.Run(t, strings.Fields("run --redis "+server.URL()+" "+tt.flags+" x -- echo ran")...)
+
+			r.Assert(t, tt.code, "", tt.want)
+			assert.Equal(t, r.Stdout, "")
+			if tt.want == "" {
+				assert.Equal(t, r.Stderr, "")
+			}
+		})
 	}
-	// On a slow machine, the time can be over before Redis has answered. TestGiveUp has the other case alone.
+
+	// On a slow host, the wait can time out before Redis responds. TestWaitTimeoutIsAConflict has no such race.
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--wait", "300ms", "x", "--", "echo", "ran")
 	if r.Code != cli.ExitUnavailable {
 		r.Assert(t, cli.ExitTimeout, "", "gave up after 300ms")
 	}
 }
 
-func TestGiveUp(t *testing.T) {
+func TestWaitTimeoutIsAConflict(t *testing.T) {
 	r := &lockedRun{lockedFlags: &lockedFlags{wait: time.Minute, conflict: 9}, name: "x", waits: true}
+
 	err := r.acquireError(errors.Join(context.DeadlineExceeded, &lockkeeper.HeldError{Left: time.Second}))
-	if cli.ExitCode(err) != 9 || !strings.HasSuffix(err.Error(), "; gave up after 1m0s") {
-		t.Errorf("exit code %d: %v", cli.ExitCode(err), err)
+
+	require.Equal(t, cli.ExitCode(err), 9, err)
+	if want := "; gave up after 1m0s"; !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %q, want suffix %q", err, want)
 	}
 }
 
-func TestRunUnreachable(t *testing.T) {
+func TestRunReportsUnreachableRedis(t *testing.T) {
 	t.Parallel()
 	r := clitest.Run(t, "run", "--wait", "0", "--conflict-exit-code", "0", "x", "--", "echo", "ran")
 	r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: Redis is not serving requests; not waiting for it (redis")
-	r.Assert(t, cli.ExitUnavailable, "", "dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running")
+	refused := "dial tcp " + clitest.ClosedAddr() + ": connect: connection refused; check that Redis is running"
+	r.Assert(t, cli.ExitUnavailable, "", refused)
+
 	clitest.Run(t, "run", "-q", "--wait", "100ms", "--conflict-exit-code", "0", "x", "--", "echo", "ran").
 		Assert(t, cli.ExitUnavailable, "", "no answer from Redis at "+clitest.ClosedAddr())
 	clitest.Start(t, nil, "run", "--wait", "1h", "x", "--", "true").WaitForLog("waiting for up to 1h0m0s (redis")
-	// Without --wait, run also waits for Redis for ever, and says so.
+
+	// Without --wait, run waits for Redis indefinitely, and says so.
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
 	proxy.RefuseNew(true)
-	process := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "x", "--", "sh", "-c", "echo ran >&2; exit 5")
-	process.WaitForLog("lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit) (redis " + proxy.Addr())
+	process := startScript(t, "redis://"+proxy.Addr(), "echo ran >&2; exit 5", "x")
+	const waiting = "lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit)"
+	process.WaitForLog(waiting + " (redis " + proxy.Addr())
+
 	proxy.Heal()
 	process.WaitForLog("ran")
 	assert.Equal(t, process.WaitForExit(), 5)
 }
 
-func TestRunWaits(t *testing.T) {
+func TestRunWaitsUntilReleaseOrSignal(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	server.Do(t, "SET", "lockkeeper:x", "lk1:a.b:7:1700000000000000:web1/42", "PX", "600000")
+	server.Do(t, "SET", "lockkeeper:x", heldByWeb1, "PX", "600000")
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	waits := func() *clitest.Process {
+	startWaiter := func() *clitest.Process {
 		process := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "echo ran >&2")
 		process.WaitForLog(`lockkeeper: waiting for "x", held by web1/42 (fence 7), `)
 		process.WaitForLog(" left unless renewed")
 		return process
 	}
-	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 143, syscall.SIGQUIT: 131} {
-		process := waits()
-		_ = process.Cmd.Process.Signal(syscall.SIGUSR1) // this signal is for the command
-		code := process.SignalAndWait(sig)
-		assert.Equal(t, code, want, sig)
+
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGQUIT} {
+		process := startWaiter()
+		process.SendSignal(syscall.SIGUSR1) // meant for the command, so it must not end the wait
+		assert.Equal(t, process.SignalAndWait(sig), exitSignal+int(sig))
 		assert.NotContains(t, process.Stderr(), "ran", sig)
 	}
-	if left := server.Do(t, "ZCARD", "{lockkeeper:x}:lk-line"); left != int64(0) {
-		t.Errorf("%v places are left in the line", left)
-	}
-	process := waits()
+	assert.Equal(t, server.Do(t, "ZCARD", "{lockkeeper:x}:lk-line").(int64), 0, "the wait queue must be empty")
+
+	process := startWaiter()
 	server.Do(t, "DEL", "lockkeeper:x")
 	process.WaitForLog("ran")
 	assert.Equal(t, process.WaitForExit(), 0)
 }
 
-// TestRunCircle: run refuses at once to wait for a command that waits for this run.
-func TestRunCircle(t *testing.T) {
+func TestNestedRunDetectsDeadlock(t *testing.T) {
 	t.Parallel()
 	server, other := redistest.Start(t), redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	const circle = `lockkeeper: "a" is already held by an outer lockkeeper command, and waiting for it would deadlock; remove`
+	const deadlock = `lockkeeper: "a" is already held by an outer lockkeeper command, ` +
+		"and waiting for it would deadlock; remove"
+
 	for _, tt := range []struct {
-		between, last string // the words after lockkeeper run -q a --
-		code          int
-		says          string
+		name   string
+		nested []string // the commands inside lockkeeper run -q a, outermost first
+		code   int
+		want   string
 	}{
-		{last: "run -q a", code: cli.ExitUsage, says: circle},
-		{between: "run b --", last: "run -q a", code: cli.ExitUsage, says: circle},
-		{between: "run b --", last: "run -q c"},
-		{last: "run -q --prefix other: a"},
-		{last: "run -q --redis " + other.URL() + " a"},
+		{name: "same lock", nested: []string{"run -q a"}, code: cli.ExitUsage, want: deadlock},
+		{name: "same lock inside another", nested: []string{"run b", "run -q a"}, code: cli.ExitUsage, want: deadlock},
+		{name: "other locks", nested: []string{"run b", "run -q c"}},
+		{name: "other prefix", nested: []string{"run -q --prefix other: a"}},
+		{name: "other server", nested: []string{"run -q --redis " + other.URL() + " a"}},
 	} {
-		cmd := clitest.Command(t, env)
-		args := []string{"run", "-q", "a", "--"}
-		for _, inner := range []string{tt.between, tt.last + " -- true"} {
-			if inner != "" {
-				args = append(append(args, cmd.Path), strings.Fields(inner)...)
+		t.Run(tt.name, func(t *testing.T) {
+			cmd := clitest.Command(t, env, "run", "-q", "a")
+			for _, inner := range tt.nested {
+				cmd.Args = slices.Concat(cmd.Args, []string{"--", cmd.Path}, strings.Fields(inner))
 			}
-		}
-		cmd.Args = append(cmd.Args, args...)
-		clitest.RunCommand(t, cmd).Assert(t, tt.code, "", tt.says)
+			cmd.Args = append(cmd.Args, "--", "true")
+
+			clitest.RunCommand(t, cmd).Assert(t, tt.code, "", tt.want)
+		})
 	}
 }
 
-// TestRunSignals: the lock is held until the command has ended, whatever signals come.
-func TestRunSignals(t *testing.T) {
+func TestRunForwardsSignalsAndHoldsLockUntilExit(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--grace", "10ms", "x", "--", "sh", "-c",
-		"trap 'echo user >&2' USR1; trap 'echo term >&2' TERM; trap 'exit 7' HUP; echo ready >&2; while :; do sleep 0.1; done")
+	script := "trap 'echo user >&2' USR1; trap 'echo term >&2' TERM; " + exitOnSIGHUP(7)
+	process := startScript(t, server.URL(), script, "--grace", "10ms", "x")
 	process.WaitForLog("ready")
+
 	for sig, word := range map[syscall.Signal]string{syscall.SIGUSR1: "user", syscall.SIGTERM: "term"} {
 		process.SendSignal(sig)
 		process.WaitForLog(word)
 	}
-	time.Sleep(1100 * time.Millisecond) // after a second, another signal would end any other verb
+
+	time.Sleep(1100 * time.Millisecond) // after one second, a repeated signal would abort any other subcommand
 	process.SendSignal(syscall.SIGTERM)
-	redistest.WaitFor(t, "the second one has come", func() bool { return strings.Count(process.Stderr(), "term") == 2 })
-	if server.Do(t, "EXISTS", "lockkeeper:x") != int64(1) {
-		t.Error("the lock is free while the command runs")
-	}
-	if code := process.SignalAndWait(syscall.SIGHUP); code != 7 || server.Do(t, "EXISTS", "lockkeeper:x") != int64(0) {
-		t.Errorf("exit code %d, or the lock is held", code)
-	}
+	redistest.WaitFor(t, "the second SIGTERM arrives", func() bool { return strings.Count(process.Stderr(), "term") == 2 })
+	assert.True(t, isHeld(t, server, "x"), "the lock must be held while the command runs")
+
+	assert.Equal(t, process.SignalAndWait(syscall.SIGHUP), 7)
+	assert.False(t, isHeld(t, server, "x"), "the lock must be released when the command exits")
 }
 
-// stubborn is a command that only SIGKILL ends, like all processes that it has started.
-const stubborn = "trap '' TERM; sleep 600 & echo pid $! >&2; while :; do sleep 1; done"
-
-// pid returns the process ID that a command has printed.
-func pid(process *clitest.Process) int {
+// waitForPID returns the process ID that the command prints.
+func waitForPID(process *clitest.Process) int {
 	process.T.Helper()
 	process.WaitForLog("pid ")
 	var n int
-	redistest.WaitFor(process.T, "it says a process id", func() bool {
+	redistest.WaitFor(process.T, "the command prints a PID", func() bool {
 		_, text, _ := strings.Cut(process.Stderr(), "pid ")
 		_, err := fmt.Sscanf(text, "%d\n", &n)
 		return err == nil
@@ -250,8 +304,8 @@ func pid(process *clitest.Process) int {
 	return n
 }
 
-// alive reports whether a process runs; a zombie does not.
-func alive(t *testing.T, pid int) bool {
+// isRunning reports whether a process exists and is not a zombie.
+func isRunning(t *testing.T, pid int) bool {
 	t.Helper()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if errors.Is(err, os.ErrNotExist) {
@@ -264,44 +318,43 @@ func alive(t *testing.T, pid int) bool {
 	return err == nil && !strings.HasPrefix(state, "Z")
 }
 
-func TestRunLosesItsKey(t *testing.T) {
+func TestRunKillsCommandIfKeyIsDeleted(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", "x", "--", "sh", "-c", stubborn)
-	pid := pid(process)
+	process := startScript(t, server.URL(), ignoreSIGTERM, "--ttl", "10s", "--grace", "50ms", "x")
+	pid := waitForPID(process)
+
 	server.Do(t, "DEL", "lockkeeper:x")
-	if code := process.WaitForExit(); code != cli.ExitLost || alive(t, pid) {
-		t.Errorf("exit code %d, or process %d runs on", code, pid)
-	}
+
+	assert.Equal(t, process.WaitForExit(), cli.ExitLost)
+	assert.False(t, isRunning(t, pid), "the command's child outlived the run")
 	process.AssertLogged(t, `lockkeeper: lease on "x" (fence `)
 	process.AssertLogged(t, "lost: the key on the server is gone or has another owner; the command exited with code 137\n")
 
-	// With --on-lost ignore the command runs on. Its exit code counts, but never as a success.
-	for own, want := range map[int]int{0: cli.ExitLost, 4: 4} {
-		process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--on-lost", "ignore", "y", "--", "sh", "-c",
-			fmt.Sprintf("trap 'exit %d' HUP; echo ready >&2; while :; do sleep 0.1; done", own))
+	// With --on-lost ignore, the command keeps running. Its exit code is passed on, unless it is 0.
+	for commandCode, want := range map[int]int{0: cli.ExitLost, 4: 4} {
+		process := startScript(t, server.URL(), exitOnSIGHUP(commandCode), "--on-lost", "ignore", "y")
 		process.WaitForLog("ready")
 		server.Do(t, "DEL", "lockkeeper:y")
-		if code := process.SignalAndWait(syscall.SIGHUP); code != want {
-			t.Errorf("exit code %d of a command that ended with %d", code, own)
-		}
+
+		assert.Equal(t, process.SignalAndWait(syscall.SIGHUP), want)
 		process.AssertLogged(t, "the command kept running without the lock")
 	}
 }
 
-// TestRunLosesRedis: with the default --grace, the command ends before another process can get the lock.
+// With the default --grace, the command is killed before another process can acquire the lock.
 func TestRunLosesRedis(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
-	process := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
-	pid := pid(process)
+	process := startScript(t, "redis://"+proxy.Addr(), ignoreSIGTERM, "--ttl", "30s", "x")
+	pid := waitForPID(process)
+
 	proxy.DropTraffic()
-	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
-	if alive(t, pid) {
-		t.Error("the lock is free, and the command runs")
-	}
+	redistest.WaitFor(t, "the lock is free", func() bool { return !isHeld(t, server, "x") })
+
+	assert.False(t, isRunning(t, pid), "the command outlived its lock")
 	assert.Equal(t, process.WaitForExit(), cli.ExitLost)
 	process.AssertLogged(t, "no renewal was answered in time")
 }
@@ -309,17 +362,19 @@ func TestRunLosesRedis(t *testing.T) {
 func TestRunIsKilled(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", stubborn)
-	pid := pid(process)
-	// pkill -f lockkeeper must not also hit the process that ends the command.
+	process := startScript(t, server.URL(), ignoreSIGTERM, "x")
+	pid := waitForPID(process)
+
+	// pkill -f lockkeeper must not also match the guard, the process that kills the command.
 	found, err := exec.Command("pgrep", "-a", "-f", "-P", strconv.Itoa(process.Cmd.Process.Pid), "lockkeeper").Output()
-	assert.Error(t, err, "it has the name of the program", found)
+	assert.Error(t, err, "a child process has lockkeeper in its command line", string(found))
+
 	process.SignalAndWait(syscall.SIGKILL)
-	redistest.WaitFor(t, "the command is dead", func() bool { return !alive(t, pid) })
+	redistest.WaitFor(t, "the command is dead", func() bool { return !isRunning(t, pid) })
 }
 
-// TestRunEndsOtherGroups: a process with its own process group, as timeout makes one, does not run
-// on without the lock, whatever ends lockkeeper.
+// However lockkeeper exits, it leaves no descendant running without the lock, even in another process group. The
+// timeout command creates such a group.
 func TestRunEndsOtherGroups(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
@@ -327,84 +382,94 @@ func TestRunEndsOtherGroups(t *testing.T) {
 	}
 	clitest.RequireProgram(t, "timeout")
 	server := redistest.Start(t)
-	script := "timeout 600 sh -c '" + strings.ReplaceAll(stubborn, "'", `"`) + "'; echo never >&2"
-	for how, end := range map[string]func(process *clitest.Process) int{
+	script := "timeout 600 sh -c '" + strings.ReplaceAll(ignoreSIGTERM, "'", `"`) + "'; echo never >&2"
+
+	for name, stop := range map[string]func(process *clitest.Process) int{
 		"SIGTERM": func(process *clitest.Process) int { return process.SignalAndWait(syscall.SIGTERM) },
 		"SIGKILL": func(process *clitest.Process) int { return process.SignalAndWait(syscall.SIGKILL) },
-		"a loss": func(process *clitest.Process) int {
-			server.Do(t, "DEL", "lockkeeper:a loss")
+		"lost lock": func(process *clitest.Process) int {
+			server.Do(process.T, "DEL", "lockkeeper:lost lock")
 			return process.WaitForExit()
 		},
 	} {
-		process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", how, "--", "sh", "-c", script)
-		pid := pid(process)
-		end(process)
-		if how == "SIGKILL" {
-			redistest.WaitFor(t, "the guard has killed it", func() bool { return !alive(t, pid) })
-		}
-		if alive(t, pid) || strings.Contains(process.Stderr(), "never") {
-			t.Errorf("after %s process %d runs on", how, pid)
-		}
+		t.Run(name, func(t *testing.T) {
+			process := startScript(t, server.URL(), script, "--ttl", "10s", "--grace", "50ms", name)
+			pid := waitForPID(process)
+
+			stop(process)
+
+			if name == "SIGKILL" {
+				redistest.WaitFor(t, "the guard kills the descendant", func() bool { return !isRunning(t, pid) })
+			}
+			assert.False(t, isRunning(t, pid), "the descendant outlived the run")
+			assert.NotContains(t, process.Stderr(), "never")
+		})
 	}
 }
 
-func TestRunHolds(t *testing.T) {
+func TestRunEnforcesMinAndMaxHold(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for _, hold := range []string{"20m", "3h"} { // shorter and longer than the TTL
-		clitest.Run(t, "run", "--redis", server.URL(), "--ttl", "1h", "--min-hold", hold, "x"+hold, "--", "sh", "-c", "exit 6").Assert(t, 6, "", "")
-		most, _ := time.ParseDuration(hold)
-		left, _ := server.Do(t, "PTTL", "lockkeeper:x"+hold).(int64)
-		if d := time.Duration(left) * time.Millisecond; d > most || d < most/2 {
-			t.Errorf("--min-hold %s leaves the lock held for %s", hold, d)
-		}
+	run := func(args ...string) clitest.Result {
+		return clitest.Run(t, append([]string{"run", "--redis", server.URL()}, args...)...)
 	}
-	clitest.Run(t, "run", "--redis", server.URL(), "--min-hold", "1m", "y", "--", "lockkeeper-has-no-such-program").Assert(t, 127, "", "")
-	if server.Do(t, "EXISTS", "lockkeeper:y") != int64(0) {
-		t.Error("a command that was not run holds its lock")
+
+	for _, hold := range []time.Duration{20 * time.Minute, 3 * time.Hour} { // shorter and longer than the TTL
+		name := "x" + hold.String()
+		run("--ttl", "1h", "--min-hold", hold.String(), name, "--", "sh", "-c", "exit 6").Assert(t, 6, "", "")
+
+		ttl := time.Duration(server.Do(t, "PTTL", "lockkeeper:"+name).(int64)) * time.Millisecond
+		assert.LessOrEqual(t, ttl, hold)
+		assert.GreaterOrEqual(t, ttl, hold/2)
 	}
-	r := clitest.Run(t, "run", "--redis", server.URL(), "--max-hold", "100ms", "--grace", "10ms", "z", "--", "sh", "-c", "trap '' TERM; while :; do sleep 1; done")
+
+	run("--min-hold", "1m", "y", "--", "lockkeeper-has-no-such-program").Assert(t, exitNotFound, "", "")
+	assert.False(t, isHeld(t, server, "y"), "--min-hold must not apply to a command that never started")
+
+	r := run("--max-hold", "100ms", "--grace", "10ms", "z", "--", "sh", "-c", "trap '' TERM; while :; do sleep 1; done")
 	r.Assert(t, cli.ExitLost, "", "lockkeeper: the command was terminated: it exceeded --max-hold\n")
-	if server.Do(t, "EXISTS", "lockkeeper:z") != int64(0) {
-		t.Error("the lock is held after --max-hold")
-	}
-	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--min-hold", "1m", "l", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
+	assert.False(t, isHeld(t, server, "z"), "the lock must be released after --max-hold")
+
+	process := startScript(t, server.URL(), exitOnSIGHUP(0), "--min-hold", "1m", "l")
 	process.WaitForLog("ready")
 	server.Do(t, "SET", "lockkeeper:l", "another")
-	if code := process.SignalAndWait(syscall.SIGHUP); code != cli.ExitLost || server.Do(t, "PTTL", "lockkeeper:l") != int64(-1) {
-		t.Errorf("exit code %d of a run that has lost its lock, or the lock of another has a TTL now", code)
-	}
+	assert.Equal(t, process.SignalAndWait(syscall.SIGHUP), cli.ExitLost)
+	assert.Equal(t, server.Do(t, "PTTL", "lockkeeper:l").(int64), -1, "another holder's key must not get a TTL")
 }
 
-// TestRunHandedOver: a command begins with the whole TTL, long enough to end it, though a
-// lock that is handed over has a short one at first.
+// A handoff grants only a short TTL. The command must start with the full one, which leaves time to terminate it.
 func TestRunHandedOver(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	first := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
+
+	first := clitest.Start(t, env, "run", "x", "--", "sh", "-c", exitOnSIGHUP(0))
 	first.WaitForLog("ready")
-	second := clitest.Start(t, env, "run", "--ttl", "10m", "x", "--", first.Cmd.Path, "run", "--wait", "0", "x", "--", "true")
+	printTTL := []string{first.Cmd.Path, "run", "--wait", "0", "x", "--", "true"} // as part of its error
+	second := clitest.Start(t, env, append([]string{"run", "--ttl", "10m", "x", "--"}, printTTL...)...)
 	second.WaitForLog("waiting for")
+
 	first.SignalAndWait(syscall.SIGHUP)
+
 	assert.Equal(t, second.WaitForExit(), cli.ExitTimeout)
 	if !regexp.MustCompile(`[0-9]m[0-9]+s left unless renewed`).MatchString(second.Stderr()) {
-		t.Error("the command began with less than the TTL")
+		t.Errorf("got %q, want a TTL of several minutes", second.Stderr())
 	}
 }
 
-// TestRunUnderNohup: ignored signals stay ignored, by the command too.
-func TestRunUnderNohup(t *testing.T) {
+// As under nohup, both lockkeeper and the command keep ignoring SIGHUP.
+func TestRunKeepsIgnoredSignalsIgnored(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	cmd := clitest.Command(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", "kill -HUP $PPID; kill -HUP $$; echo still there")
+	const script = "kill -HUP $PPID; kill -HUP $$; echo still there"
+	cmd := clitest.Command(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", script)
 	cmd.Args = append([]string{"sh", "-c", "trap '' HUP; exec \"$0\" \"$@\"", cmd.Path}, cmd.Args[1:]...)
 	cmd.Path = "/bin/sh"
+
 	clitest.RunCommand(t, cmd).Assert(t, 0, "still there\n", "")
 }
 
-// TestRunInOrder: commands run in the order of their requests, each once. LOCKKEEPER_TEST_RUNS=1000 has
-// that many of them wait at the same time.
+// Commands run once each, in the order of their requests. LOCKKEEPER_TEST_RUNS sets how many wait at the same time.
 func TestRunInOrder(t *testing.T) {
 	t.Parallel()
 	runs := 8
@@ -413,38 +478,38 @@ func TestRunInOrder(t *testing.T) {
 		runs, err = strconv.Atoi(text)
 		require.NoError(t, err)
 	}
+
 	server := redistest.Start(t)
 	server.Do(t, "SET", "lockkeeper:x", "somebody", "PX", "3600000")
 	path := filepath.Join(t.TempDir(), "ran")
-	var all []*clitest.Process
+
+	var waiters []*clitest.Process
 	var want strings.Builder
 	for i := range runs {
-		all = append(all, clitest.Start(t, nil, "run", "-q", "--redis", server.URL(), "--shell", fmt.Sprintf("echo %d >>%s", i, path), "x"))
-		redistest.WaitFor(t, fmt.Sprintf("%d wait", i+1), func() bool {
+		script := fmt.Sprintf("echo %d >>%s", i, path)
+		waiters = append(waiters, clitest.Start(t, nil, "run", "-q", "--redis", server.URL(), "--shell", script, "x"))
+		redistest.WaitFor(t, fmt.Sprintf("%d processes are waiting", i+1), func() bool {
 			return server.Do(t, "ZCARD", "{lockkeeper:x}:lk-line") == int64(i+1)
 		})
 		fmt.Fprintln(&want, i)
 	}
+
 	server.Do(t, "DEL", "lockkeeper:x")
-	for i, process := range all {
-		if code := process.WaitForExit(); code != 0 {
-			t.Errorf("number %d: exit code %d", i, code)
-		}
+
+	for i, waiter := range waiters {
+		assert.Equal(t, waiter.WaitForExit(), 0, fmt.Sprint("waiter ", i))
 	}
-	got, err := os.ReadFile(path)
-	if err != nil || string(got) != want.String() {
-		t.Errorf("they ran in this order: %s (%v)", strings.ReplaceAll(string(got), "\n", " "), err)
-	}
+	assert.Equal(t, clitest.ReadFile(t, path), want.String())
 }
 
-// TestRunAsInit: run works as the first process of a container, which the system protects from signals
-// that it does not listen to.
-func TestRunAsInit(t *testing.T) {
+// The kernel delivers a signal to the first process of a container only if that process handles it.
+func TestRunForwardsSignalsAsPID1(t *testing.T) {
 	t.Parallel()
 	unshare := []string{"unshare", "--map-root-user", "--pid", "--fork", "--mount-proc"}
 	if err := exec.Command(unshare[0], append(unshare[1:], "true")...).Run(); err != nil {
-		t.Skip("optional: no right to start a container with unshare")
+		t.Skip("optional: no permission to start a container with unshare")
 	}
+
 	server := redistest.Start(t)
 	cmd := clitest.Command(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c",
 		"trap 'exit 9' TERM; echo $PPID; kill -TERM 1; while :; do sleep 0.1; done")
@@ -452,5 +517,6 @@ func TestRunAsInit(t *testing.T) {
 	require.NoError(t, err)
 	cmd.Args = append(unshare, append([]string{cmd.Path}, cmd.Args[1:]...)...)
 	cmd.Path = path
+
 	clitest.RunCommand(t, cmd).Assert(t, 9, "1\n", "")
 }

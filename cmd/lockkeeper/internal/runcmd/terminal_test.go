@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// TestRunOnTerminals: two people use one lock.
-func TestRunOnTerminals(t *testing.T) {
+// Two users contend for one lock, and use Ctrl-C, Ctrl-Z and fg.
+func TestRunSupportsJobControl(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	ann, bob := clitest.NewTerminal(t, server), clitest.NewTerminal(t, server)
@@ -25,7 +25,8 @@ func TestRunOnTerminals(t *testing.T) {
 	bob.Type(clitest.CtrlC)
 	bob.WaitForOutput("ready> ")
 	bob.Type("echo code=$?\n")
-	assert.NotContains(t, bob.WaitForOutput("\ncode=130"), "\nnor this", "Ctrl-C ends only a part")
+	assert.NotContains(t, bob.WaitForOutput("\ncode=130"), "\nnor this", "Ctrl-C must abort the whole command line")
+
 	bob.Type("$run x -- echo it is my turn\n")
 	bob.WaitForOutput(`lockkeeper: waiting for "x", held by `)
 
@@ -45,12 +46,12 @@ func TestRunOnTerminals(t *testing.T) {
 	bob.WaitForOutput("\nit is my turn\r\n")
 }
 
-// TestRunCtrlC: a loop ends with the command that Ctrl-C has ended, also if another process
-// of its pipeline has the terminal.
-func TestRunCtrlC(t *testing.T) {
+// This also holds if another process in the pipeline owns the terminal.
+func TestCtrlCAbortsEnclosingShellLoop(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	terminal := clitest.NewTerminal(t, server)
+
 	for _, command := range []string{
 		"for i in 1 2; do $run x -- sh -c 'echo now $0; exec sleep 600' $i; done\n",
 		"for i in 1 2; do $run x -- sh -c 'echo now $0; exec sleep 600' $i | cat; done\n",
@@ -58,40 +59,44 @@ func TestRunCtrlC(t *testing.T) {
 	} {
 		terminal.Type(command)
 		terminal.WaitForOutput("\nnow 1\r\n")
+
 		terminal.Type(clitest.CtrlC)
 		assert.NotContains(t, terminal.WaitForOutput("ready> "), "now 2", command)
-		redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
+		redistest.WaitFor(t, "the lock is free", func() bool { return !isHeld(t, server, "x") })
 	}
 }
 
-// TestRunInTheBackground: a command that wants to read stops, until it has the terminal.
-func TestRunInTheBackground(t *testing.T) {
+func TestBackgroundRunIsSuspendedOnTerminalRead(t *testing.T) {
 	t.Parallel()
 	terminal := clitest.NewTerminal(t, redistest.Start(t))
 	terminal.Type("$run x -- sh -c 'read name; echo hello $name' &\n")
 	terminal.WaitForOutput("ready> ")
-	redistest.WaitFor(t, "the shell says that it has stopped", func() bool {
+
+	redistest.WaitFor(t, "the shell reports the job as stopped", func() bool {
 		terminal.Type("\n")
 		return strings.Contains(terminal.WaitForOutput("ready> "), "Stopped")
 	})
+
 	terminal.Type("fg\n")
 	terminal.WaitForOutput("read name")
 	terminal.Type("Bob\n")
 	terminal.WaitForOutput("hello Bob\r\n")
 }
 
-// TestRunStoppedForTooLong: a command whose lock was lost while it was stopped does nothing
-// more.
+// A command that loses its lock while it is suspended must not resume.
 func TestRunStoppedForTooLong(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	terminal := clitest.NewTerminal(t, server)
-	terminal.Type("$run --ttl 10s x -- sh -c 'trap \"echo I go on\" TERM CONT; echo begun; while :; do :; done'; echo code=$?\n")
+	const script = `trap "echo resumed" TERM CONT; echo begun; while :; do :; done`
+	terminal.Type("$run --ttl 10s x -- sh -c '" + script + "'; echo code=$?\n")
 	terminal.WaitForOutput("begun\r\n")
+
 	terminal.Type(clitest.CtrlZ)
 	terminal.WaitForOutput("Stopped")
-	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
+	redistest.WaitFor(t, "the lock is free", func() bool { return !isHeld(t, server, "x") })
+
 	terminal.Type("fg\n")
-	assert.NotContains(t, terminal.WaitForOutput("was answered in time"), "\nI go on", "it has gone on")
+	assert.NotContains(t, terminal.WaitForOutput("was answered in time"), "\nresumed")
 }
