@@ -18,12 +18,12 @@ import (
 // asParent makes the test binary a process that runs a shell script as a child.
 const asParent = "LOCKKEEPER_TEST_AS_PARENT"
 
-// withoutMark takes the mark from that child.
+// withoutMark runs that child without a mark.
 const withoutMark = "LOCKKEEPER_TEST_WITHOUT_MARK"
 
 func TestMain(m *testing.M) {
 	if script := os.Getenv(asParent); script != "" {
-		command := marked(script, nil)
+		command := markedShell(script, nil)
 		if os.Getenv(withoutMark) != "" {
 			command.Mark = ""
 		}
@@ -35,9 +35,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestParentIsKilled: nothing of a command outlives a process that is killed. On Linux the
-// command itself does not need the guard for that.
-func TestParentIsKilled(t *testing.T) {
+// On Linux, the kernel kills the command itself even if the guard is gone.
+func TestCommandDiesWithKilledParent(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	scripts := map[string]string{"guard": "sh -c 'echo $$ >%s; exec sleep 600' & wait"}
@@ -47,16 +46,19 @@ func TestParentIsKilled(t *testing.T) {
 	if _, err := exec.LookPath("timeout"); err == nil && runtime.GOOS == "linux" {
 		scripts["another group"] = "timeout 600 sh -c 'echo $$ >%s; exec sleep 600' & wait"
 	}
+
 	for name, script := range scripts {
 		t.Run(name, func(t *testing.T) {
-			path, pid := ready(t)
+			path, readPID := newPIDPipe(t)
 			parent := exec.Command(self)
 			parent.Env = append(os.Environ(), asParent+"="+fmt.Sprintf(script, path))
 			require.NoError(t, parent.Start())
-			n := pid()
+			pid := readPID()
+
 			require.NoError(t, parent.Process.Signal(syscall.SIGKILL))
 			_ = parent.Wait() // it was killed
-			ended(t, n)
+
+			waitForExit(t, pid)
 		})
 	}
 }
