@@ -29,18 +29,24 @@ const (
 	secret   = "5ec2e7" // is in every value that must not be printed
 )
 
-// foreignKeys are commands that write keys as the libraries do, each with the holder that is recognised. All keys get
-// a TTL, except those with "forever" in their names.
-var foreignKeys = []struct{ command, holder string }{
+// A foreignKey is a key that Lockkeeper didn't write. It gets a TTL unless its name contains "forever".
+type foreignKey struct {
+	command string // writes the key as the library does
+	holder  string // the expected label, or "" if the format isn't recognized
+}
+
+const redisson = "Redisson client 51355f03"
+
+var foreignKeys = []foreignKey{
 	// github.com/redisson/redisson at 66863978b: RedissonLock.java, RedissonReadLock.java and RedissonWriteLock.java
-	{"HSET order:7 " + clientID + ":57 2", "Redisson client 51355f03, thread 57"},
-	{"HSET {order:8} " + clientID + ":58 1", "Redisson client 51355f03, thread 58"},
-	{"HSET odd{forever " + clientID + ":59 1", "Redisson client 51355f03, thread 59"},
-	{"HSET rw:one mode read " + clientID + ":1 1", "Redisson client 51355f03, thread 1 (reader)"},
-	{"HSET rw:two mode read " + clientID + ":2 1 " + clientID + ":1 1", "Redisson client 51355f03, thread 1 (1 of 2 readers)"},
-	{"HSET rw:write mode write " + clientID + ":3:write 1 " + clientID + ":3 1", "Redisson client 51355f03, thread 3"},
+	{"HSET order:7 " + clientID + ":57 2", redisson + ", thread 57"},
+	{"HSET {order:8} " + clientID + ":58 1", redisson + ", thread 58"},
+	{"HSET odd{forever " + clientID + ":59 1", redisson + ", thread 59"},
+	{"HSET rw:one mode read " + clientID + ":1 1", redisson + ", thread 1 (reader)"},
+	{"HSET rw:two mode read " + clientID + ":2 1 " + clientID + ":1 1", redisson + ", thread 1 (1 of 2 readers)"},
+	{"HSET rw:write mode write " + clientID + ":3:write 1 " + clientID + ":3 1", redisson + ", thread 3"},
 	// node-redisson 1.0.4 on npm: dist/locks/RedissonBaseLock.js
-	{"HSET node " + clientID + ":" + secretID + " 1", "Redisson client 51355f03"},
+	{"HSET node " + clientID + ":" + secretID + " 1", redisson},
 	// github.com/lukas-krecan/ShedLock at 2495b1406: InternalRedisLockProvider.java and Utils.java
 	{"SET job-lock:default:report ADDED:2020-01-02T03:04:05.006Z@web-3:" + secretID, "ShedLock web-3"},
 	// github.com/symfony/lock at 091a6ff: Store/RedisStore.php
@@ -66,14 +72,14 @@ var foreignKeys = []struct{ command, holder string }{
 	{"XADD data:stream * a " + secret, ""},
 }
 
-// A foreignStage is a Redis with foreignKeys, a lock of Lockkeeper, and some pages of keys that are no locks.
-type foreignStage struct {
+// A foreignFixture is a Redis server with foreignKeys, one Lockkeeper lock, and several SCAN pages of other keys.
+type foreignFixture struct {
 	t   *testing.T
 	rdb redis.UniversalClient
 	url string
 }
 
-func newForeignStage(t *testing.T, rdb redis.UniversalClient, url string) *foreignStage {
+func newForeignFixture(t *testing.T, rdb redis.UniversalClient, url string) *foreignFixture {
 	t.Helper()
 	ctx := clitest.Context(t)
 	_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
@@ -87,6 +93,7 @@ func newForeignStage(t *testing.T, rdb redis.UniversalClient, url string) *forei
 				p.Expire(ctx, name, time.Hour)
 			}
 		}
+
 		for i := range 250 {
 			p.Set(ctx, fmt.Sprint("session:", i), secret, time.Hour)
 		}
@@ -96,48 +103,50 @@ func newForeignStage(t *testing.T, rdb redis.UniversalClient, url string) *forei
 		return nil
 	})
 	require.NoError(t, err)
-	return &foreignStage{t, rdb, url}
+
+	return &foreignFixture{t: t, rdb: rdb, url: url}
 }
 
-func startForeignStage(t *testing.T) (*foreignStage, *redistest.Server) {
+func startForeignFixture(t *testing.T) (*foreignFixture, *redistest.Server) {
 	t.Helper()
 	server := redistest.Start(t)
-	return newForeignStage(t, clitest.Redis(t, server), server.URL()), server
+	return newForeignFixture(t, clitest.Redis(t, server), server.URL()), server
 }
 
 // run runs the program, and checks that it prints no secret.
-func (s *foreignStage) run(line string) clitest.Result {
-	s.t.Helper()
-	r := clitest.Run(s.t, append(strings.Fields(line), "--redis", s.url)...)
-	assert.NotContains(s.t, r.Stdout+r.Stderr, secret, line, r)
+func (f *foreignFixture) run(line string) clitest.Result {
+	f.t.Helper()
+	r := clitest.Run(f.t, append(strings.Fields(line), "--redis", f.url)...)
+	assert.NotContains(f.t, r.Stdout+r.Stderr, secret, line)
 	return r
 }
 
-// lists checks the locks of ls --json, each as its name and its label.
-func (s *foreignStage) lists(args string, want ...string) {
-	s.t.Helper()
-	r := s.run("ls --json " + args)
+// assertListed checks the locks that ls --json prints, each given as "NAME LABEL".
+func (f *foreignFixture) assertListed(args string, want ...string) {
+	f.t.Helper()
+	r := f.run("ls --json " + args)
 	var locks []monitor.Lock
-	err := json.Unmarshal([]byte(r.Stdout), &locks)
-	require.NoError(s.t, err)
-	require.Equal(s.t, r.Code, cli.ExitOK)
+	require.Equal(f.t, r.Code, cli.ExitOK, r.Stderr)
+	require.NoError(f.t, json.Unmarshal([]byte(r.Stdout), &locks), r.Stdout)
+
 	var got []string
 	for _, l := range locks {
 		got = append(got, strings.TrimSpace(l.Name+" "+l.Holder.Label))
 		library, _, _ := strings.Cut(l.Holder.Label, " ")
-		assert.True(s.t, l.Holder.Foreign, l.Name)
-		assert.Equal(s.t, l.Holder.Library, library, l.Name)
+		assert.True(f.t, l.Holder.Foreign, l.Name)
+		assert.Equal(f.t, l.Holder.Library, library, l.Name)
 	}
+
 	slices.Sort(want)
-	assert.SliceEqual(s.t, got, want, args)
+	assert.SliceEqual(f.t, got, want, args)
 }
 
 func TestForeignLocks(t *testing.T) {
 	t.Parallel()
 	t.Run("one server", func(t *testing.T) {
 		t.Parallel()
-		s, _ := startForeignStage(t)
-		testForeignLocks(s)
+		f, _ := startForeignFixture(t)
+		testForeignLocks(f)
 	})
 	t.Run("cluster", func(t *testing.T) {
 		testcost.Long(t, "the tests on a cluster")
@@ -145,12 +154,12 @@ func TestForeignLocks(t *testing.T) {
 		nodes := redistest.StartCluster(t, 2, 0)
 		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[0].Addr()}})
 		t.Cleanup(func() { _ = rdb.Close() })
-		testForeignLocks(newForeignStage(t, rdb, clitest.ClusterURL(nodes...)))
+		testForeignLocks(newForeignFixture(t, rdb, clitest.ClusterURL(nodes...)))
 	})
 }
 
-func testForeignLocks(s *foreignStage) {
-	t := s.t
+func testForeignLocks(f *foreignFixture) {
+	t := f.t
 	var known, data []string
 	for _, key := range foreignKeys {
 		name, holder := strings.Fields(key.command)[1], key.holder
@@ -163,28 +172,34 @@ func testForeignLocks(s *foreignStage) {
 		if holder == "" {
 			holder = "another program"
 		}
-		s.run("show --foreign "+name).Assert(t, cli.ExitOK, "holder   "+holder, "")
-		s.run("show --foreign --json "+name).Assert(t, cli.ExitOK, `"foreign": true`, "")
-		s.run("break --foreign --fence 5 "+name).Assert(t, cli.ExitFailed, "", holder+" holds "+name+", and lockkeeper never deletes its key")
-		s.run("show --foreign --check "+name).Assert(t, cli.ExitOK, "", "")
-	}
-	s.lists("--foreign", known...)
-	s.lists("--foreign data:*", data...)
-	s.lists("--foreign lock*", "lock:forever", "lock:readers")
-	s.lists("--foreign lock:forever", "lock:forever")
-	s.lists("--foreign {lock*")
-	s.lists("--foreign *ion:*")
-	s.lists("--foreign nothing")
-	s.lists("--prefix job-lock:", "default:report ShedLock web-3")
-	s.run("ls --foreign").Assert(t, cli.ExitOK, "Redisson client 51355f03, thread 57", "ls --foreign 'lock:*'")
-	s.run("ls --foreign x*").Assert(t, cli.ExitOK, `no foreign lock was found that matches "x*"`, "")
-	s.run("ls --prefix= order:*").Assert(t, cli.ExitOK, "no lock is held", "ls --foreign")
 
-	s.run("show --prefix= order:7").Assert(t, cli.ExitOK, "holder   Redisson client 51355f03, thread 57", "")
-	s.run("show --foreign job-lock:default:report").Assert(t, cli.ExitOK, "since    2020-01-02T03:04:05Z by the holder's clock, for ", "")
-	s.run("show order:7").Assert(t, cli.ExitOK, "thread 57 holds the key order:7, which has no prefix: lockkeeper show order:7 --foreign", "")
-	s.run("show --foreign lockkeeper:report").Assert(t, cli.ExitOK, "holder   web-2/77", "")
-	s.run("show --foreign --check nothing").Assert(t, cli.ExitFailed, "", "")
+		f.run("show --foreign "+name).Assert(t, cli.ExitOK, "holder   "+holder, "")
+		f.run("show --foreign --json "+name).Assert(t, cli.ExitOK, `"foreign": true`, "")
+		refusal := holder + " holds " + name + ", and lockkeeper never deletes its key"
+		f.run("break --foreign --fence 5 "+name).Assert(t, cli.ExitFailed, "", refusal)
+		f.run("show --foreign --check "+name).Assert(t, cli.ExitOK, "", "")
+	}
+
+	f.assertListed("--foreign", known...)
+	f.assertListed("--foreign data:*", data...)
+	f.assertListed("--foreign lock*", "lock:forever", "lock:readers")
+	f.assertListed("--foreign lock:forever", "lock:forever")
+	f.assertListed("--foreign {lock*")
+	f.assertListed("--foreign *ion:*")
+	f.assertListed("--foreign nothing")
+	f.assertListed("--prefix job-lock:", "default:report ShedLock web-3")
+
+	f.run("ls --foreign").Assert(t, cli.ExitOK, "Redisson client 51355f03, thread 57", "ls --foreign 'lock:*'")
+	f.run("ls --foreign x*").Assert(t, cli.ExitOK, `no foreign lock was found that matches "x*"`, "")
+	f.run("ls --prefix= order:*").Assert(t, cli.ExitOK, "no lock is held", "ls --foreign")
+
+	f.run("show --prefix= order:7").Assert(t, cli.ExitOK, "holder   Redisson client 51355f03, thread 57", "")
+	since := "since    2020-01-02T03:04:05Z by the holder's clock, for "
+	f.run("show --foreign job-lock:default:report").Assert(t, cli.ExitOK, since, "")
+	hint := "thread 57 holds the key order:7, which has no prefix: lockkeeper show order:7 --foreign"
+	f.run("show order:7").Assert(t, cli.ExitOK, hint, "")
+	f.run("show --foreign lockkeeper:report").Assert(t, cli.ExitOK, "holder   web-2/77", "")
+	f.run("show --foreign --check nothing").Assert(t, cli.ExitFailed, "", "")
 
 	for line, want := range map[string]string{
 		"--prefix= order:7 --fence 5":           " HGETALL order:7; ",
@@ -196,100 +211,110 @@ func testForeignLocks(s *foreignStage) {
 		"--foreign nothing":                     "nothing is free",
 		"--foreign lockkeeper:report --fence 5": "omit --foreign",
 	} {
-		s.run("break "+line).Assert(t, cli.ExitFailed, "", want)
+		f.run("break "+line).Assert(t, cli.ExitFailed, "", want)
 	}
-	s.lists("--foreign", known...)
-	s.run("show report --check").Assert(t, cli.ExitOK, "", "")
+
+	f.assertListed("--foreign", known...)
+	f.run("show report --check").Assert(t, cli.ExitOK, "", "")
 }
 
-// Processes of Lockkeeper that wait for another library's lock are shown.
-func TestWaitersOfForeignLocks(t *testing.T) {
+func TestForeignLockShowsLockkeeperWaiters(t *testing.T) {
 	t.Parallel()
-	s, _ := startForeignStage(t)
-	locks, err := lockkeeper.New(goredisconn.New(s.rdb), lockkeeper.Config{Label: "web-3/9", Prefix: lockkeeper.NoPrefix})
+	f, _ := startForeignFixture(t)
+	locks, err := lockkeeper.New(goredisconn.New(f.rdb), lockkeeper.Config{Label: "web-3/9", Prefix: lockkeeper.NoPrefix})
 	require.NoError(t, err)
 	defer func() { _ = locks.Close(clitest.Context(t)) }()
+
 	go func() { _, _ = locks.Mutex("order:7").Acquire(t.Context()) }() // until Close
-	redistest.WaitFor(t, "a process waits", func() bool { return strings.Contains(s.run("ls --foreign --json order:7").Stdout, `"waiting":1`) })
-	r := s.run("show --foreign order:7")
+	redistest.WaitFor(t, "a process is waiting", func() bool {
+		return strings.Contains(f.run("ls --foreign --json order:7").Stdout, `"waiting":1`)
+	})
+
+	r := f.run("show --foreign order:7")
 	r.Assert(t, cli.ExitOK, "1     web-3/9", "")
 	r.Assert(t, cli.ExitOK, "holder   Redisson client", "")
-	s.rdb.Rename(clitest.Context(t), "{order:8}", "{order:7}")
-	s.run("show --foreign {order:7}").Assert(t, cli.ExitOK, "waiting  0 processes", "")
+
+	f.rdb.Rename(clitest.Context(t), "{order:8}", "{order:7}")
+	f.run("show --foreign {order:7}").Assert(t, cli.ExitOK, "waiting  0 processes", "")
 }
 
-// A user gets what its rights allow, and is told what it lacks.
+// A restricted user sees what its permissions allow, and the output names the missing ones.
 func TestRightsToForeignLocks(t *testing.T) {
 	t.Parallel()
-	s, server := startForeignStage(t)
-	_, rule, _ := strings.Cut(clitest.ReadFile(t, "../../../../docs/operations/redis-acl.md"), "ACL SETUSER looks on >password ")
-	rule, _, _ = strings.Cut(rule, "\n")
-	canAskFirst := server.Do(t, "EVAL", "return redis.acl_check_cmd and 1 or 0", "0") == int64(1)
-	wantNoDenial := func() {
+	f, server := startForeignFixture(t)
+	rule := documentedViewerRule(t)
+	canCheckACL := server.Do(t, "EVAL", "return redis.acl_check_cmd and 1 or 0", "0") == int64(1)
+	assertNoDenial := func() {
 		t.Helper()
-		if denied := server.Do(t, "ACL", "LOG").([]any); canAskFirst && len(denied) > 0 {
-			t.Errorf("ACL LOG has %v", denied)
+		if canCheckACL {
+			assert.Len(t, server.Do(t, "ACL", "LOG").([]any), 0)
 		}
 	}
 
-	s.url = clitest.CreateUser(t, server, strings.Fields(rule+" ~job-lock:* ~order:* ~invoice")...)
-	s.lists("--foreign", "invoice Symfony", "job-lock:default:report ShedLock web-3")
-	s.lists("--foreign order:*", "order:7")
-	s.run("ls --foreign --json").Assert(t, cli.ExitOK, "", "whether Redisson holds 1 hash; it needs +hlen and +hgetall")
-	s.run("ls --foreign session:*").Assert(t, cli.ExitOK, "", "has no permission for 250 keys that match")
-	s.run("show --foreign order:7").Assert(t, cli.ExitOK, "holder   another program", "")
-	s.run("break --foreign order:7").Assert(t, cli.ExitFailed, "", " HGETALL order:7")
-	s.run("show node").Assert(t, cli.ExitOK, "the lock is free", "")
-	wantNoDenial()
-	s.run("show --foreign --check node").Assert(t, cli.ExitUnavailable, "", "grant the Redis user access to the library's keys")
+	f.url = clitest.CreateUser(t, server, strings.Fields(rule+" ~job-lock:* ~order:* ~invoice")...)
+	f.assertListed("--foreign", "invoice Symfony", "job-lock:default:report ShedLock web-3")
+	f.assertListed("--foreign order:*", "order:7")
+	f.run("ls --foreign --json").Assert(t, cli.ExitOK, "", "whether Redisson holds 1 hash; it needs +hlen and +hgetall")
+	f.run("ls --foreign session:*").Assert(t, cli.ExitOK, "", "has no permission for 250 keys that match")
+	f.run("show --foreign order:7").Assert(t, cli.ExitOK, "holder   another program", "")
+	f.run("break --foreign order:7").Assert(t, cli.ExitFailed, "", " HGETALL order:7")
+	f.run("show node").Assert(t, cli.ExitOK, "the lock is free", "")
+	assertNoDenial()
+	advice := "grant the Redis user access to the library's keys"
+	f.run("show --foreign --check node").Assert(t, cli.ExitUnavailable, "", advice)
 
-	s.url = clitest.CreateUser(t, server, strings.Fields(rule+" ~order:* +hlen +hgetall")...)
-	s.lists("--foreign", "order:7 Redisson client 51355f03, thread 57")
-	wantNoDenial()
+	f.url = clitest.CreateUser(t, server, strings.Fields(rule+" ~order:* +hlen +hgetall")...)
+	f.assertListed("--foreign", "order:7 Redisson client 51355f03, thread 57")
+	assertNoDenial()
 
-	s.url = clitest.CreateUser(t, server, "~job-lock:*", "+@all") // no right to Lockkeeper's own keys
-	s.lists("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
+	f.url = clitest.CreateUser(t, server, "~job-lock:*", "+@all") // no access to Lockkeeper's own keys
+	f.assertListed("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
 
-	s.url = clitest.CreateUser(t, server, "~*", "+@all", "-get", "-getrange")
-	s.run("ls --foreign").Assert(t, cli.ExitUnavailable, "", "rejected the request")
+	f.url = clitest.CreateUser(t, server, "~*", "+@all", "-get", "-getrange")
+	f.run("ls --foreign").Assert(t, cli.ExitUnavailable, "", "rejected the request")
 }
 
 // ElastiCache Serverless refuses a script without a key: https://github.com/django/channels_redis/issues/379
 func TestForeignLocksWhereScriptsNeedAKey(t *testing.T) {
 	t.Parallel()
-	s, server := startForeignStage(t)
+	f, server := startForeignFixture(t)
 	service := redistest.Service{Command: func(words []string) []string {
 		if strings.HasPrefix(strings.ToUpper(words[0]), "EVAL") && words[2] == "0" {
 			return []string{"EVAL", "return redis.error_reply('ERR a script needs a key')", "0"}
 		}
 		return words
 	}}
-	s.url = "redis://" + service.Start(t, server)
-	s.lists("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
+	f.url = "redis://" + service.Start(t, server)
+
+	f.assertListed("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
 }
 
-// The recipe of docs/reference/run.md holds a lock until its input ends, and its output ends with the lock.
+// The recipe in docs/reference/run.md holds a lock until its stdin is closed, and closes stdout if the lock is lost.
 func TestHoldThroughAPipe(t *testing.T) {
 	t.Parallel()
-	_, recipe, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/reference/run.md"), "\nlockkeeper run -q NAME -- sh -c '")
+	manual := clitest.ReadFile(t, "../../../../docs/reference/run.md")
+	_, recipe, found := strings.Cut(manual, "\nlockkeeper run -q NAME -- sh -c '")
 	recipe, _, _ = strings.Cut(recipe, "'\n")
-	require.True(t, found, "there is no recipe")
-	s := newLockStage(t)
+	require.True(t, found, "the manual must contain the recipe")
+	f := newLockFixture(t)
+
 	for ttl, want := range map[string]int{"1h": cli.ExitOK, "6s": cli.ExitLost} {
-		cmd := clitest.Command(t, nil, "run", "--redis", s.server.URL(), "--ttl", ttl, "-q", "NAME", "--", "sh", "-c", recipe)
+		cmd := clitest.Command(t, nil, "run", "--redis", f.server.URL(), "--ttl", ttl, "-q", "NAME", "--", "sh", "-c", recipe)
 		in, _ := cmd.StdinPipe() // fails only after Start
 		out, _ := cmd.StdoutPipe()
 		require.NoError(t, cmd.Start())
 		fence, _ := bufio.NewReader(out).ReadString('\n')
+
 		if want == cli.ExitOK {
-			s.program("show", "NAME").Assert(t, cli.ExitOK, "fence    "+fence, "")
+			f.run("show", "NAME").Assert(t, cli.ExitOK, "fence    "+fence, "")
 			_ = in.Close()
 		} else {
-			s.server.Do(t, "DEL", "lockkeeper:NAME")
+			f.server.Do(t, "DEL", "lockkeeper:NAME")
 		}
 		_, _ = io.Copy(io.Discard, out)
 		err := cmd.Wait()
+
 		assert.Equal(t, cmd.ProcessState.ExitCode(), want, err)
-		s.program("show", "NAME", "--check").Assert(t, cli.ExitFailed, "", "")
+		f.run("show", "NAME", "--check").Assert(t, cli.ExitFailed, "", "")
 	}
 }

@@ -9,5 +9,5 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	clitest.Main(m, cli.Section{Commands: append(Commands(), runcmd.Command)}) // run takes locks in the upgrade test
+	clitest.Main(m, cli.Section{Commands: append(Commands(), runcmd.Command)}) // some tests acquire locks with run
 }

@@ -19,37 +19,45 @@ import (
 
 func TestUpgradeLocks(t *testing.T) { clitest.Upgrade(t, testMixedLocks) }
 
-// testMixedLocks: processes of both versions get a lock in the order in which they came, with fences that grow.
+// Processes of both versions acquire a lock in arrival order, with increasing fencing tokens.
 func testMixedLocks(t *testing.T, first, second clitest.Version) {
 	server := redistest.Start(t)
 	redis := "--redis=" + server.URL()
-	// wants starts a process that holds the lock until it is ended, and waits until it has this place in the line.
-	wants := func(v clitest.Version, name string, place int) *clitest.Process {
+
+	// enqueue starts a process that holds the lock until it is stopped, and waits until it has the given queue
+	// position. Position 0 is the holder.
+	enqueue := func(v clitest.Version, name string, position int) *clitest.Process {
 		t.Helper()
-		p := v.Start(t, "run", redis, "--ttl=10s", name, "--", "sh", "-c", "echo HOLDS $LOCKKEEPER_FENCE. >&2; exec sleep 600")
-		if place == 0 {
+		const script = "echo HOLDS $LOCKKEEPER_FENCE. >&2; exec sleep 600"
+		p := v.Start(t, "run", redis, "--ttl=10s", name, "--", "sh", "-c", script)
+		if position == 0 {
 			p.WaitForLog("HOLDS ")
 		}
-		redistest.WaitFor(t, "it is in the line", func() bool { return server.Do(t, "ZCARD", "{lockkeeper:"+name+"}:lk-line") == int64(place) })
+		redistest.WaitFor(t, "the process joins the wait queue", func() bool {
+			return server.Do(t, "ZCARD", "{lockkeeper:"+name+"}:lk-line") == int64(position)
+		})
 		return p
 	}
 
-	// A process that waits is told that it has the lock. Each version understands its own message, so the other one
-	// has to send the same.
+	// A handoff notifies the waiter. Each version understands its own message, so the other must send the same one.
 	messages := clitest.Redis(t, server).PSubscribe(t.Context(), "*")
 	defer messages.Close()
 	_, err := messages.Receive(clitest.Context(t))
 	require.NoError(t, err)
-	messageOf := func(holder clitest.Version) string {
-		p, q := wants(holder, "told", 0), wants(second, "told", 1)
+
+	handoffMessage := func(from clitest.Version) string {
+		holder := enqueue(from, "told", 0)
+		waiter := enqueue(second, "told", 1)
 		// A waiter joins the queue before it subscribes. Until it has registered its channel, a handoff sends no message.
 		redistest.WaitFor(t, "the waiter has registered its channel", func() bool {
 			waiters := server.Do(t, "HVALS", "{lockkeeper:told}:lk-places")
 			return strings.Contains(fmt.Sprint(waiters), "lockkeeper:wake:")
 		})
-		p.SignalAndWait(syscall.SIGTERM)
-		q.WaitForLog("HOLDS ")
-		q.SignalAndWait(syscall.SIGTERM)
+
+		holder.SignalAndWait(syscall.SIGTERM)
+		waiter.WaitForLog("HOLDS ")
+		waiter.SignalAndWait(syscall.SIGTERM)
+
 		for {
 			m, err := messages.ReceiveTimeout(t.Context(), time.Minute)
 			require.NoError(t, err)
@@ -58,52 +66,56 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 			}
 		}
 	}
-	if got, want := messageOf(first), messageOf(second); got != want {
-		t.Errorf("the waiter gets %s from the other version, and %s from its own", got, want)
+	assert.Equal(t, handoffMessage(first), handoffMessage(second))
+
+	var queue, broken []*clitest.Process
+	for i, v := range []clitest.Version{first, second, second, first, first, second} {
+		queue = append(queue, enqueue(v, "report", i))
 	}
 
-	var line, broken []*clitest.Process
-	for i, v := range []clitest.Version{first, second, second, first, first, second} {
-		line = append(line, wants(v, "report", i))
-	}
 	last := uint64(0)
-	for i, p := range line {
+	for i, p := range queue {
 		p.WaitForLog("HOLDS ")
 		_, text, _ := strings.Cut(p.Stderr(), "HOLDS ")
 		text, _, _ = strings.Cut(text, ".")
 		fence, err := strconv.ParseUint(text, 10, 64)
-		assert.NoError(t, err, text)
-		assert.Greater(t, fence, last, text)
+		assert.NoError(t, err)
+		assert.Greater(t, fence, last)
 		last = fence
+
 		for _, v := range []clitest.Version{first, second} {
 			var q monitor.Queue
 			v.Read(t, &q, "show", "report", redis)
-			if q.Holder == nil || !strings.HasSuffix(q.Holder.Label, fmt.Sprint("/", p.Cmd.Process.Pid)) || q.Waiting != len(line)-1-i {
-				t.Errorf("%q shows %+v while process %d of the line has the lock", v, q, i)
+			assert.Equal(t, q.Waiting, len(queue)-1-i, v)
+			require.NotEqual(t, q.Holder, nil, v)
+			if pid := p.Cmd.Process.Pid; !strings.HasSuffix(q.Holder.Label, fmt.Sprint("/", pid)) {
+				t.Errorf("version %q: got holder %q, want process %d", v, q.Holder.Label, pid)
 			}
 		}
+
 		if i%3 == 0 { // a process of the first version holds the lock
-			second.Program(t, "break", "report", "--fence", text, redis).Assert(t, cli.ExitOK, second.Wording("report is taken from ", "report was revoked from "), "")
+			revoked := second.Wording("report is taken from ", "report was revoked from ")
+			second.Program(t, "break", "report", "--fence", text, redis).Assert(t, cli.ExitOK, revoked, "")
 			broken = append(broken, p)
-		} else if code := p.SignalAndWait(syscall.SIGTERM); code != 143 {
-			t.Errorf("exit code %d", code)
+		} else {
+			assert.Equal(t, p.SignalAndWait(syscall.SIGTERM), 128+int(syscall.SIGTERM))
 		}
 	}
+
 	for _, p := range broken {
-		if code := p.WaitForExit(); code != cli.ExitLost {
-			t.Errorf("exit code %d of a process whose lock was broken", code)
-		}
+		assert.Equal(t, p.WaitForExit(), cli.ExitLost)
 	}
 }
 
-// The overview of a release stays readable beside a semaphore whose name has a hash tag.
+// An older release's status command still works alongside a semaphore whose name has a hash tag.
 func TestUpgradeOverviewOfSeveralHolders(t *testing.T) {
 	clitest.Upgrade(t, func(t *testing.T, first, _ clitest.Version) {
 		if !strings.HasSuffix(string(first), "e4841e22bb9a") {
 			return
 		}
-		s := newLockStage(t)
-		s.share("{a}:x", 3, "a", "b")
-		first.Program(t, "status", "--check", "--redis", s.server.URL()).Assert(t, cli.ExitOK, "", "")
+		f := newLockFixture(t)
+		f.acquireShared("{a}:x", 3, "a", "b")
+
+		first.Program(t, "status", "--check", "--redis", f.server.URL()).Assert(t, cli.ExitOK, "", "")
 	})
 }
