@@ -239,7 +239,7 @@ func TestForeignLockShowsLockkeeperWaiters(t *testing.T) {
 }
 
 // A restricted user sees what its permissions allow, and the output names the missing ones.
-func TestRightsToForeignLocks(t *testing.T) {
+func TestForeignLocksRespectPermissions(t *testing.T) {
 	t.Parallel()
 	f, server := startForeignFixture(t)
 	rule := documentedViewerRule(t)

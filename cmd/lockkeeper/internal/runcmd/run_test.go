@@ -343,7 +343,7 @@ func TestRunKillsCommandIfKeyIsDeleted(t *testing.T) {
 }
 
 // With the default --grace, the command is killed before another process can acquire the lock.
-func TestRunLosesRedis(t *testing.T) {
+func TestRunKillsCommandIfRedisIsUnreachable(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
@@ -359,7 +359,7 @@ func TestRunLosesRedis(t *testing.T) {
 	process.AssertLogged(t, "no renewal was answered in time")
 }
 
-func TestRunIsKilled(t *testing.T) {
+func TestKillingRunKillsCommand(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	process := startScript(t, server.URL(), ignoreSIGTERM, "x")
@@ -375,7 +375,7 @@ func TestRunIsKilled(t *testing.T) {
 
 // However lockkeeper exits, it leaves no descendant running without the lock, even in another process group. The
 // timeout command creates such a group.
-func TestRunEndsOtherGroups(t *testing.T) {
+func TestRunKillsOtherProcessGroups(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("optional: needs Linux")
@@ -438,7 +438,7 @@ func TestRunEnforcesMinAndMaxHold(t *testing.T) {
 }
 
 // A handoff grants only a short TTL. The command must start with the full one, which leaves time to terminate it.
-func TestRunHandedOver(t *testing.T) {
+func TestRunStartsWithFullTTLAfterHandoff(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
@@ -470,7 +470,7 @@ func TestRunKeepsIgnoredSignalsIgnored(t *testing.T) {
 }
 
 // Commands run once each, in the order of their requests. LOCKKEEPER_TEST_RUNS sets how many wait at the same time.
-func TestRunInOrder(t *testing.T) {
+func TestRunServesWaitersInOrder(t *testing.T) {
 	t.Parallel()
 	runs := 8
 	if text := os.Getenv("LOCKKEEPER_TEST_RUNS"); text != "" {

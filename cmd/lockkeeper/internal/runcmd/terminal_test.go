@@ -84,7 +84,7 @@ func TestBackgroundRunIsSuspendedOnTerminalRead(t *testing.T) {
 }
 
 // A command that loses its lock while it is suspended must not resume.
-func TestRunStoppedForTooLong(t *testing.T) {
+func TestRunDoesNotResumeCommandAfterExpiry(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)

@@ -25,7 +25,7 @@ func (f *fleet) touch(suffix string) {
 
 const forever = "while :; do sleep 0.1; done"
 
-func TestStopCommand(t *testing.T) {
+func TestStopEndsRunsAndCancelsRetries(t *testing.T) {
 	t.Parallel()
 	const polite = "trap 'echo told >> OUT; exit 0' TERM; echo polite >> OUT; " + forever
 	f := newFleet(t, `  - {name: polite, every: 24h, retries: 3, retry_pause: 0s, grace: 1h, shell: "`+polite+`"}
