@@ -13,9 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// refused returns the commands, keys and channels that the server has refused, except for the CLIENT
+// deniedObjects returns the commands, keys and channels in the server's ACL log, except for the CLIENT
 // commands that go-redis sends when it connects.
-func refused(t *testing.T, server *redistest.Server) (list []string) {
+func deniedObjects(t *testing.T, server *redistest.Server) (list []string) {
 	t.Helper()
 	for _, entry := range server.Do(t, "ACL", "LOG").([]any) {
 		fields := entry.([]any)
@@ -28,109 +28,115 @@ func refused(t *testing.T, server *redistest.Server) (list []string) {
 	return slices.Compact(slices.Sorted(slices.Values(list)))
 }
 
-// wantNoneRefused fails the test if the server has refused a key, a channel, or a command in rights.
-func wantNoneRefused(t *testing.T, server *redistest.Server, rights []string) {
+// assertNoneDenied checks that the server denied no key, no channel, and no command in permissions.
+func assertNoneDenied(t *testing.T, server *redistest.Server, permissions []string) {
 	t.Helper()
-	for _, object := range refused(t, server) {
-		if slices.Contains(rights, "+"+object) || strings.Contains(object, ":") {
-			t.Errorf("the server has refused %s", object)
-		}
+	for _, object := range deniedObjects(t, server) {
+		assert.False(t, slices.Contains(permissions, "+"+object), "the server denied the command "+object)
+		assert.NotContains(t, object, ":", "the server denied a key or channel")
 	}
 }
 
-func TestBenchWithoutInfo(t *testing.T) {
+func TestBenchOmitsServerFiguresWithoutInfoPermission(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	rights := slices.DeleteFunc(clitest.MinimalPermissions(t), func(r string) bool { return r == "+info" })
-	result := parseResult(t, simulation{server: server, url: clitest.CreateUser(t, server, rights...)}.run(t, fullTTL, "--goroutines=1", "--json"))
-	wantNoneRefused(t, server, rights)
-	wantNoKeys(t, clitest.Redis(t, server))
-	if len(result.Notes) != 2 || !strings.Contains(result.Notes[0], "lacks +info: a dead waiter") ||
-		!strings.Contains(result.Notes[1], "INFO failed (NOPERM") || result.RedisVersion != nil ||
-		result.FreeLock.ServerCPU != nil || result.Renewals == nil || result.Renewals.LeasesServer != nil || result.Renewals.LeasesCore == nil {
-		t.Errorf("without the right for INFO: %+v", result)
-	}
+	permissions := slices.DeleteFunc(clitest.MinimalPermissions(t), func(r string) bool { return r == "+info" })
+	sim := simulation{server: server, url: clitest.CreateUser(t, server, permissions...)}
+
+	result := parseResult(t, sim.run(t, fullTTL, "--goroutines=1", "--json"))
+
+	assertNoneDenied(t, server, permissions)
+	assertNoKeys(t, clitest.Redis(t, server))
+	require.Len(t, result.Notes, 2)
+	assert.Contains(t, result.Notes[0], "lacks +info: a dead waiter")
+	assert.Contains(t, result.Notes[1], "INFO failed (NOPERM")
+	assert.Equal(t, result.RedisVersion, nil)
+	assert.Equal(t, result.FreeLock.ServerCPU, nil)
+	require.NotEqual(t, result.Renewals, nil)
+	assert.Equal(t, result.Renewals.LeasesServer, nil)
+	assert.NotEqual(t, result.Renewals.LeasesCore, nil)
 }
 
-// TestBenchNamesMissingRights: if locks can't work without a right, the benchmark names it before there is any
-// load. If they can, it names the right in a note.
-func TestBenchNamesMissingRights(t *testing.T) {
+// A required permission is reported before any load is generated. An optional one is reported in a note.
+func TestBenchNamesMissingPermission(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	rights := clitest.MinimalPermissions(t)
-	for _, right := range []string{
-		"+eval", "+evalsha", "+time", "+set", "+del", "+zadd", "~lockkeeper:*", "~{lockkeeper:*", "+publish", "+subscribe", "&lockkeeper:wake:*",
+	permissions := clitest.MinimalPermissions(t)
+	for _, permission := range []string{
+		"+eval", "+evalsha", "+time", "+set", "+del", "+zadd", "~lockkeeper:*", "~{lockkeeper:*",
+		"+publish", "+subscribe", "&lockkeeper:wake:*",
 	} {
-		rest := slices.DeleteFunc(slices.Clone(rights), func(r string) bool { return r == right })
-		if len(rest) != len(rights)-1 {
-			t.Fatalf("%s is no right that docs/operations/redis-acl.md lists", right)
-		}
-		r := simulation{server: server, url: clitest.CreateUser(t, server, rest...)}.run(t, "--duration=2s")
-		switch right {
-		case "+publish", "+subscribe", "&lockkeeper:wake:*":
-			r.Assert(t, cli.ExitOK, "note            the Redis user lacks "+right+": waiters poll for the lock", "")
-		case "+eval", "+evalsha":
-			r.Assert(t, cli.ExitUnavailable, "", "'"+right[1:]+"'")
-		default:
-			r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: ")
-			r.Assert(t, cli.ExitUnavailable, "", "docs/operations/redis-acl.md")
-			_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
-			if right == "+del" {
-				_, lacks, _ = strings.Cut(r.Stderr, "rejected the request: this user lacks ")
+		t.Run(permission, func(t *testing.T) {
+			rest := slices.DeleteFunc(slices.Clone(permissions), func(r string) bool { return r == permission })
+			require.Len(t, rest, len(permissions)-1, "docs/operations/redis-acl.md must list this permission")
+
+			r := simulation{server: server, url: clitest.CreateUser(t, server, rest...)}.run(t, "--duration=2s")
+
+			switch permission {
+			case "+publish", "+subscribe", "&lockkeeper:wake:*":
+				r.Assert(t, cli.ExitOK, "note            the Redis user lacks "+permission+": waiters poll for the lock", "")
+			case "+eval", "+evalsha":
+				r.Assert(t, cli.ExitUnavailable, "", "'"+permission[1:]+"'")
+			default:
+				r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: ")
+				r.Assert(t, cli.ExitUnavailable, "", "docs/operations/redis-acl.md")
+				_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
+				if permission == "+del" {
+					_, lacks, _ = strings.Cut(r.Stderr, "rejected the request: this user lacks ")
+				}
+				lacks, _, _ = strings.Cut(strings.TrimSuffix(lacks, "\n"), ";")
+				assert.True(t, slices.Contains(strings.Fields(lacks), permission), "the error must name the permission", r.Stderr)
+				assert.Equal(t, r.Stdout, "")
 			}
-			lacks, _, _ = strings.Cut(strings.TrimSuffix(lacks, "\n"), ";")
-			if !slices.Contains(strings.Fields(lacks), right) || r.Stdout != "" {
-				t.Errorf("without %s it says %s", right, r.Stderr)
-			}
-		}
-		wantNoKeys(t, clitest.Redis(t, server))
+			assertNoKeys(t, clitest.Redis(t, server))
+		})
 	}
 }
 
-// TestBenchKnowsAllRights: the benchmark can name each missing right that docs/operations/redis-acl.md lists.
-func TestBenchKnowsAllRights(t *testing.T) {
+// The commands are listed in docs/operations/redis-acl.md.
+func TestBenchCanNameEveryDocumentedCommand(t *testing.T) {
 	server := redistest.Start(t)
-	var commands []string
-	for _, right := range clitest.MinimalPermissions(t) {
-		if strings.HasPrefix(right, "+") {
-			commands = append(commands, right)
-		}
-	}
-	known := []string{"+eval", "+evalsha", "+subscribe", "+scan", "+hello", "+ping"}
+	exempt := []string{"+eval", "+evalsha", "+subscribe", "+scan", "+hello", "+ping", "+del"}
 	url := clitest.CreateUser(t, server, "allkeys", "allchannels", "-@all", "+eval", "+evalsha", "+hello", "+ping", "+del")
+
 	r := clitest.Run(t, "bench", "--redis", url)
+
 	r.Assert(t, cli.ExitUnavailable, "", "; this user lacks +")
 	_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
-	known = append(append(known, "+del"), strings.Fields(lacks)...)
-	for _, command := range commands {
-		if !slices.Contains(known, command) {
-			t.Errorf("it would not name %s: %s", command, r.Stderr)
+	for _, permission := range clitest.MinimalPermissions(t) {
+		if strings.HasPrefix(permission, "+") && !slices.Contains(exempt, permission) {
+			assert.True(t, slices.Contains(strings.Fields(lacks), permission), "the error must name "+permission, r.Stderr)
 		}
 	}
 }
 
-// TestBenchPrefix: the benchmark's keys and channels begin with the prefix, and it leaves other keys alone.
-func TestBenchPrefix(t *testing.T) {
+func TestBenchStaysWithinPrefixAndKeepsOtherKeys(t *testing.T) {
 	t.Parallel()
 	for _, prefix := range []string{"", "app:", "{app}:"} {
-		server := redistest.Start(t)
-		rdb := clitest.Redis(t, server)
-		mine := prefix + "bench:mine"
-		require.NoError(t, rdb.Set(clitest.Context(t), mine, "x", 0).Err())
-		var rights []string
-		for _, right := range clitest.MinimalPermissions(t) {
-			right = strings.Replace(right, "{lockkeeper:", strings.ReplaceAll("{"+prefix, "{{", "{"), 1)
-			right = strings.Replace(right, "lockkeeper:", prefix, 1)
-			if right != "~{*" { // ~* includes it
-				rights = append(rights, right)
+		t.Run("prefix="+prefix, func(t *testing.T) {
+			server := redistest.Start(t)
+			rdb := clitest.Redis(t, server)
+			mine := prefix + "bench:mine"
+			require.NoError(t, rdb.Set(clitest.Context(t), mine, "x", 0).Err())
+
+			var permissions []string
+			for _, permission := range clitest.MinimalPermissions(t) {
+				permission = strings.Replace(permission, "{lockkeeper:", strings.ReplaceAll("{"+prefix, "{{", "{"), 1)
+				permission = strings.Replace(permission, "lockkeeper:", prefix, 1)
+				if permission != "~{*" { // ~* includes it
+					permissions = append(permissions, permission)
+				}
 			}
-		}
-		r := simulation{server: server, url: clitest.CreateUser(t, server, rights...)}.run(t, "--duration=2s", "--prefix", prefix, "--json")
-		r.Assert(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "Test keys ("+prefix+"bench:")
-		assert.NotContains(t, r.Stdout, "lacks", prefix)
-		wantNoneRefused(t, server, rights)
-		keys, err := rdb.Keys(clitest.Context(t), "*").Result()
-		assert.NoError(t, err, prefix)
-		assert.SliceEqual(t, keys, []string{mine}, prefix)
+			sim := simulation{server: server, url: clitest.CreateUser(t, server, permissions...)}
+
+			r := sim.run(t, "--duration=2s", "--prefix", prefix, "--json")
+
+			r.Assert(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "Test keys ("+prefix+"bench:")
+			assert.NotContains(t, r.Stdout, "lacks")
+			assertNoneDenied(t, server, permissions)
+			keys, err := rdb.Keys(clitest.Context(t), "*").Result()
+			assert.NoError(t, err)
+			assert.SliceEqual(t, keys, []string{mine})
+		})
 	}
 }

@@ -22,42 +22,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// scriptTakes is the round trip of each script in a simulation.
-const scriptTakes = 20 * time.Millisecond
+// scriptLatency is the simulated round-trip time of each script.
+const scriptLatency = 20 * time.Millisecond
 
-// A simulation runs the benchmark on a real Redis by a fake clock, so that its figures don't depend on the machine. The
-// clock of a synctest bubble stands still while a goroutine waits for the network.
+// A simulation runs the benchmark against a real Redis with a fake clock, so that its results don't depend on the
+// machine. The clock of a synctest bubble doesn't advance while a goroutine waits for the network.
 type simulation struct {
 	server *redistest.Server
-	url    string // "" is that of the server
+	url    string // defaults to the server's URL
 
-	// onScript, if it is not nil, gets each script with its keys, and can make it fail. interrupt is Ctrl-C.
+	// onScript, if set, receives each script with its keys and can make it fail. interrupt acts like Ctrl-C.
 	onScript func(request string, interrupt func()) error
 
 	interrupt func()
-	other     *redistest.Conn
+	pinger    *redistest.Conn
 }
 
 func (s simulation) run(t *testing.T, args ...string) (r clitest.Result) {
 	t.Helper()
 	command := func(a *cli.App) *cobra.Command { return newCommand(a, s.runSteps) }
 	program := cli.Program{Sections: []cli.Section{{Commands: []cli.Command{command}}}}
+
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		s.interrupt, s.other = cancel, redistest.NewConn(s.server.Addr())
-		defer s.other.Close()
+		s.interrupt, s.pinger = cancel, redistest.NewConn(s.server.Addr())
+		defer s.pinger.Close()
+
 		var stdout, stderr clitest.SyncBuffer
-		args := append([]string{"bench", "--redis", cmp.Or(s.url, s.server.URL()), "--goroutines=4", "--leases=20"}, args...)
-		r.Code = program.Run(ctx, args, nil, &stdout, &stderr, nil)
+		defaults := []string{"bench", "--redis", cmp.Or(s.url, s.server.URL()), "--goroutines=4", "--leases=20"}
+		r.Code = program.Run(ctx, append(defaults, args...), nil, &stdout, &stderr, nil)
 		r.Stdout, r.Stderr = stdout.String(), stderr.String()
-		time.Sleep(time.Minute) // for the last goroutines of go-redis
+		time.Sleep(time.Minute) // let the remaining go-redis goroutines exit
 	})
 	return r
 }
 
 func (s *simulation) runSteps(ctx context.Context, o Options) (*Result, error) {
 	open := o.Open
-	o.inProcessDelay = scriptTakes
+	o.inProcessDelay = scriptLatency
 	o.Open = func() (*cli.Server, error) {
 		server, err := open()
 		if err == nil {
@@ -75,7 +77,7 @@ func (s *simulation) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.P
 func (s *simulation) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		if strings.HasPrefix(cmd.Name(), "eval") {
-			time.Sleep(scriptTakes)
+			time.Sleep(scriptLatency)
 			if s.onScript != nil {
 				if err := s.onScript(fmt.Sprint(*cmd.Args()[1].(*string), cmd.Args()[2:]), s.interrupt); err != nil {
 					return err
@@ -92,15 +94,15 @@ func (s *simulation) DialHook(redis.DialHook) redis.DialHook {
 		if err != nil {
 			return nil, err
 		}
-		return &simulatedConn{Conn: conn, other: s.other}, nil
+		return &simulatedConn{Conn: conn, pinger: s.pinger}, nil
 	}
 }
 
-// A simulatedConn has no deadlines, which would go by the real clock. Once it has subscribed, it polls, since waiting
-// for a message would stop the fake clock for ever.
+// A simulatedConn ignores deadlines, which would use the real clock. After subscribing, it polls, because blocking
+// on a message would stop the fake clock forever.
 type simulatedConn struct {
 	net.Conn
-	other         *redistest.Conn
+	pinger        *redistest.Conn
 	hasSubscribed atomic.Bool
 }
 
@@ -117,8 +119,8 @@ func (c *simulatedConn) Write(b []byte) (int, error) {
 
 func (c *simulatedConn) Read(b []byte) (int, error) {
 	for c.hasSubscribed.Load() && c.isEmpty() {
-		time.Sleep(scriptTakes)
-		_, _ = c.other.Do(context.Background(), "PING") // the clock must not run on while Redis waits for the CPU
+		time.Sleep(scriptLatency)
+		_, _ = c.pinger.Do(context.Background(), "PING") // the clock must not advance while Redis waits for the CPU
 	}
 	return c.Conn.Read(b)
 }
@@ -126,7 +128,8 @@ func (c *simulatedConn) Read(b []byte) (int, error) {
 func (c *simulatedConn) isEmpty() bool {
 	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
 	if err == nil {
-		_ = raw.Control(func(fd uintptr) { _, _, err = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK) }) // it fails after Close
+		peek := func(fd uintptr) { _, _, err = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK) }
+		_ = raw.Control(peek) // fails after Close
 	}
 	return errors.Is(err, syscall.EAGAIN)
 }

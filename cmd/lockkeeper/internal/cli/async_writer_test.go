@@ -6,37 +6,41 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// A stuckReader reads nothing until the test frees it.
+// A stuckReader is like a pipe that nobody reads: writes block until unblock is closed.
 type stuckReader struct {
 	bytes.Buffer
-	goOn chan struct{}
+	unblock chan struct{}
 }
 
 func (r *stuckReader) Write(b []byte) (int, error) {
-	<-r.goOn
+	<-r.unblock
 	return r.Buffer.Write(b)
 }
 
-// A stuck reader holds up a command only for a moment in total, and never the log. The outlet counts the
-// dropped pieces.
-func TestOutletWithoutReader(t *testing.T) {
+// A stuck reader delays a command only briefly in total, and never delays the log.
+func TestAsyncWriterDropsAndCountsLinesIfReaderIsStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reader := &stuckReader{goOn: make(chan struct{})}
+		reader := &stuckReader{unblock: make(chan struct{})}
 		var dropped int64
-		o := newAsyncWriter(reader, func(lines int64) { dropped += lines })
-		command := &commandWriter{o, 10 * time.Millisecond}
+		writer := newAsyncWriter(reader, func(lines int64) { dropped += lines })
+		command := &commandWriter{writer, 10 * time.Millisecond}
+
 		const lines = 3 * maxQueuedChunks
 		for range lines {
 			_, _ = command.Write([]byte("command\n"))
 		}
-		_, _ = o.Write([]byte("log\n"))
-		close(reader.goOn)
-		o.Close()
+		_, _ = writer.Write([]byte("log\n"))
+		close(reader.unblock)
+		writer.Close()
+
 		shown := int64(strings.Count(reader.String(), "command\n"))
-		if !strings.HasSuffix(reader.String(), "log\n") || shown < maxQueuedChunks/2 || shown+dropped != lines {
-			t.Errorf("%d lines were shown, %d dropped, of %d; the end is %q", shown, dropped, lines, reader.String()[max(0, reader.Len()-20):])
-		}
+		tail := reader.String()[max(0, reader.Len()-len("log\n")):]
+		assert.Equal(t, tail, "log\n")
+		assert.GreaterOrEqual(t, shown, maxQueuedChunks/2)
+		assert.Equal(t, shown+dropped, lines)
 	})
 }

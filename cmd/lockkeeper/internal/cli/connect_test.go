@@ -22,12 +22,16 @@ func connectTo(t *testing.T, url string) *Server {
 	return s
 }
 
-func TestProxyThatRefusesHello(t *testing.T) {
+func TestProxyThatRejectsHelloIsDiagnosed(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	s := connectTo(t, "redis://"+redistest.StartTwemproxy(t, true, server)+"?read_timeout=1m")
+
+	const useHashTags = true
+	s := connectTo(t, "redis://"+redistest.StartTwemproxy(t, useHashTags, server)+"?read_timeout=1m")
 	assert.ErrorContains(t, s.Explain(s.Redis.Ping(t.Context()).Err()), "proxy")
-	assert.Equal(t, connectTo(t, server.URL()+"?read_timeout=1m").diagnose(io.EOF), "", "a Redis server counts as a proxy")
+
+	direct := connectTo(t, server.URL()+"?read_timeout=1m")
+	assert.Equal(t, direct.diagnose(io.EOF), "", "a Redis server must not be mistaken for a proxy")
 }
 
 func TestReadTimeoutReachesTheSentinels(t *testing.T) {
@@ -36,7 +40,8 @@ func TestReadTimeoutReachesTheSentinels(t *testing.T) {
 	slow := redistest.NewProxy(t, redistest.Start(t).Addr())
 	slow.Delay(sentinelTimeout + 20*time.Millisecond)
 	s := connectTo(t, "redis-sentinel://"+slow.Addr()+"/mymaster?read_timeout=1m&protocol=2")
-	// The server is no Sentinel. Its refusal shows that the client has waited for the answer.
+
+	// The server isn't a Sentinel. Its error reply shows that the client waited for the response.
 	assert.ErrorContains(t, s.Redis.Ping(t.Context()).Err(), "unknown command")
 	err := s.AskSentinel(slow.Addr(), func(c *redis.SentinelClient) error { return c.Ping(t.Context()).Err() })
 	assert.NoError(t, err)

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -12,8 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestIdleConnectionsAreClosed: after a burst, four connections stay. The subscription is among them, and no later request
-// meets a closed one.
+// After a burst, a few connections stay open, including the subscription. No later request gets a closed one.
 func TestIdleConnectionsAreClosed(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(t *testing.T) (string, *redistest.Server){
@@ -41,21 +42,27 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 			sub := s.Redis.Subscribe(t.Context(), "news")
 			defer sub.Close()
 			messages := sub.Channel()
+
+			const requests = 10
 			for range 2 {
 				var burst sync.WaitGroup
-				for range 10 {
+				for range requests {
 					burst.Go(func() {
 						assert.NoError(t, s.Redis.BLPop(context.Background(), time.Minute, "queue").Err())
 					})
 				}
-				redistest.WaitFor(t, "all requests wait", func() bool { return strings.Contains(server.Do(t, "INFO", "clients").(string), "blocked_clients:10") })
-				server.Do(t, append([]string{"RPUSH", "queue"}, strings.Split("0123456789", "")...)...)
+				redistest.WaitFor(t, "all requests are blocked", func() bool {
+					return strings.Contains(server.Do(t, "INFO", "clients").(string), fmt.Sprint("blocked_clients:", requests))
+				})
+				server.Do(t, append([]string{"RPUSH", "queue"}, slices.Repeat([]string{"x"}, requests)...)...)
 				burst.Wait()
-				redistest.WaitFor(t, "four connections are left", func() bool { return count() <= keptConnections })
+				redistest.WaitFor(t, "idle connections are closed", func() bool { return count() <= keptConnections })
 			}
-			redistest.WaitFor(t, "the subscription is there", func() bool { return server.Do(t, "PUBLISH", "news", "still here") == int64(1) })
-			m := <-messages
-			assert.Equal(t, m.Payload, "still here", m)
+
+			redistest.WaitFor(t, "the subscription is there", func() bool {
+				return server.Do(t, "PUBLISH", "news", "still here") == int64(1)
+			})
+			assert.Equal(t, (<-messages).Payload, "still here")
 		})
 	}
 }

@@ -22,10 +22,12 @@ func TestLockClientDoesNotRepeatALoss(t *testing.T) {
 		require.NoError(t, err)
 		lease, err := locks.Mutex("orders").Try(t.Context())
 		require.NoError(t, err)
+
 		server.Flush()
 		<-lease.Done()
 		assert.NoError(t, locks.Close(t.Context()))
 		cfg.Logger.Warn("another warning", "error", errors.ErrUnsupported)
+
 		got := log.String()
 		assert.NotContains(t, got, "orders")
 		assert.Contains(t, got, "another warning")

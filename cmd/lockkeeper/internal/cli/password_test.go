@@ -20,19 +20,20 @@ func TestPasswordFileKeepsTheLastPassword(t *testing.T) {
 	require.NoError(t, write("first\n")())
 	file, err := OpenPasswordFile("--flag", name)
 	require.NoError(t, err)
+
 	for _, step := range []struct {
-		what   string
+		name   string
 		change func() error
 		want   string
 	}{
-		{"changed", write("second\r\n"), "second"},
-		{"empty", write(""), "second"},
-		{"deleted", func() error { return os.Remove(name) }, "second"},
-		{"back", write("third"), "third"},
-		{"deleted again", func() error { return os.Remove(name) }, "third"},
-		{"a pipe without a writer", func() error { return syscall.Mkfifo(name, 0o600) }, "third"},
+		{name: "changed", change: write("second\r\n"), want: "second"},
+		{name: "empty", change: write(""), want: "second"},
+		{name: "deleted", change: func() error { return os.Remove(name) }, want: "second"},
+		{name: "recreated", change: write("third"), want: "third"},
+		{name: "deleted again", change: func() error { return os.Remove(name) }, want: "third"},
+		{name: "a pipe without a writer", change: func() error { return syscall.Mkfifo(name, 0o600) }, want: "third"},
 	} {
 		require.NoError(t, step.change())
-		assert.Equal(t, file.Password(), step.want, step.what)
+		assert.Equal(t, file.Password(), step.want, step.name)
 	}
 }

@@ -9,83 +9,102 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// newTestGauge returns a gauge whose clock moves only by pass.
-func newTestGauge(live bool) (g *ProgressBar, out *strings.Builder, pass func(time.Duration)) {
+const onTerminal, onPipe = true, false
+
+// newTestBar returns a progress bar with a fake clock.
+func newTestBar(live bool) (bar *ProgressBar, out *strings.Builder, advance func(time.Duration)) {
 	out = &strings.Builder{}
 	now := time.Unix(1000, 0)
-	g = &ProgressBar{
+	bar = &ProgressBar{
 		screen: &Screen{Out: out, Live: live, Size: func() (int, int) { return 60, 3 }},
 		label:  "resync", unit: "keys", startedAt: now, shownAt: now,
 		now: func() time.Time { return now },
 	}
-	return g, out, func(d time.Duration) { now = now.Add(d) }
+	return bar, out, func(d time.Duration) { now = now.Add(d) }
 }
 
-func TestGaugeOnTerminal(t *testing.T) {
-	g, out, pass := newTestGauge(true)
-	g.Report(1, 0.1, "")
-	assert.LessOrEqual(t, out.Len(), 0, "it has drawn at once", out)
-	pass(time.Second)
-	g.Report(1500, 0.25, "player")
-	g.Report(1501, 0.26, "player") // too soon
-	pass(time.Second)
-	g.Report(3000, 0.5, "player")
-	g.End()
+func TestProgressBarRedrawsOnTerminal(t *testing.T) {
+	bar, out, advance := newTestBar(onTerminal)
+
+	bar.Report(1, 0.1, "")
+	assert.Equal(t, out.String(), "", "the bar must not appear immediately")
+
+	advance(time.Second)
+	bar.Report(1500, 0.25, "player")
+	bar.Report(1501, 0.26, "player") // too soon
+	advance(time.Second)
+	bar.Report(3000, 0.5, "player")
+	bar.End()
+
 	want := "\r\x1b[Kresync  [####............]   25%  1,500 keys  1,500/s  3.0s\n\x1b[J" +
 		"\x1b[1A\r\x1b[Kresync  [########........]   50%  3,000 keys  1,500/s  2.0s\n\x1b[J" +
 		"\x1b[1A\x1b[J"
 	assert.Equal(t, out.String(), want)
 }
 
-func TestGaugeElsewhere(t *testing.T) {
-	g, out, pass := newTestGauge(false)
+func TestProgressBarPrintsLinesWithoutTerminal(t *testing.T) {
+	bar, out, advance := newTestBar(onPipe)
+
 	for i := range 12 {
-		pass(time.Second)
-		g.Report(1000*(i+1), float64(i+1)/20, "player")
+		advance(time.Second)
+		bar.Report(1000*(i+1), float64(i+1)/20, "player")
 	}
-	g.End()
+	bar.End()
+
 	want := "resync   25%  5,000 keys  1,000/s  15s left  player\nresync   50%  10,000 keys  1,000/s  10s left  player\n"
 	assert.Equal(t, out.String(), want)
-	quiet := &ProgressBar{now: time.Now}
+
+	quiet := &ProgressBar{now: time.Now} // a bar without a screen must not panic
 	quiet.Report(1, 1, "")
 	quiet.End()
 }
 
-func TestGaugeAtItsEnds(t *testing.T) {
-	g, out, pass := newTestGauge(false)
+func TestProgressBarHandlesOutOfRangeFractions(t *testing.T) {
+	bar, out, advance := newTestBar(onPipe)
+
 	for _, share := range []float64{-1, 0, 1, 1.5} {
-		pass(lineEvery)
-		g.Report(10, share, "")
+		advance(lineEvery)
+		bar.Report(10, share, "")
 	}
+
 	want := "resync  10 keys  2/s\nresync    0%  10 keys  1/s\nresync  100%  10 keys  0/s\nresync  100%  10 keys  0/s\n"
 	assert.Equal(t, out.String(), want)
 }
 
-func TestScreenCuts(t *testing.T) {
+func TestScreenTruncatesToTerminalSize(t *testing.T) {
 	var out strings.Builder
 	s := &Screen{Out: &out, Live: true, Size: func() (int, int) { return 30, 3 }}
+
 	s.Draw([]string{strings.Repeat("ü", 40), "b", "c"})
 	s.Draw([]string{"d"})
+
 	want := "\r\x1b[K" + strings.Repeat("ü", 29) + "\n\r\x1b[Kb\n\x1b[J\x1b[2A\r\x1b[Kd\n\x1b[J"
 	assert.Equal(t, out.String(), want)
 }
 
-func TestGrouped(t *testing.T) {
-	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567", -1234: "-1,234", -999: "-999"} {
+func TestThousandsInsertsSeparators(t *testing.T) {
+	for n, want := range map[int]string{
+		0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567", -1234: "-1,234", -999: "-999",
+	} {
 		assert.Equal(t, text.Thousands(n), want, n)
 	}
 }
 
-func TestShort(t *testing.T) {
+func TestDurationIsRoundedForDisplay(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		0: "0.0s", 49 * time.Millisecond: "0.0s", 800 * time.Millisecond: "0.8s", 9940 * time.Millisecond: "9.9s",
-		12600 * time.Millisecond: "13s", 3*time.Hour + 4*time.Minute + 5*time.Second: "3h4m5s", 76 * time.Hour: "3d4h",
+		0:                        "0.0s",
+		49 * time.Millisecond:    "0.0s",
+		800 * time.Millisecond:   "0.8s",
+		9940 * time.Millisecond:  "9.9s",
+		12600 * time.Millisecond: "13s",
+		3*time.Hour + 4*time.Minute + 5*time.Second: "3h4m5s",
+		76 * time.Hour: "3d4h",
 	} {
 		assert.Equal(t, text.Duration(d), want, d)
 	}
 }
 
-func TestCutsWideCharacters(t *testing.T) {
+func TestTruncationAccountsForWideCharacters(t *testing.T) {
 	for text, want := range map[string]string{"東京東京東京": "東...京", "ábcdefghi": "áb...hi", "abcdefgé": "ab...gé", "ab": "ab"} {
 		assert.Equal(t, CutMiddle(text, 7), want, text)
 	}

@@ -17,12 +17,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestURLs: URLs in the forms of other clients name the same servers. Sources:
+// Sources for the URL forms:
 // https://redis.io/docs/latest/develop/clients/connection-urls/,
 // https://github.com/lettuce-io/lettuce-core/wiki/Redis-URI-and-connection-details,
 // https://pypi.org/project/Redis-Sentinel-Url, https://www.npmjs.com/package/redis-url-plus,
 // https://valkey-py.readthedocs.io/en/latest/connections.html.
-func TestURLs(t *testing.T) {
+func TestParseRedisAcceptsURLsOfOtherClients(t *testing.T) {
 	for url, want := range map[string]string{
 		"redis://db":                   "db:6379",
 		"redis://:a%23b@db#insecure":   "db:6379",
@@ -44,15 +44,16 @@ func TestURLs(t *testing.T) {
 		"redis-cluster://a,b/3":                                              "redis-cluster://a:6379,b:6379/3",
 		"valkeys-cluster://a":                                                "rediss-cluster://a:6379",
 	} {
-		target, err := parseRedis([]string{url})
-		if err != nil {
-			t.Errorf("%s: %v", url, err)
-			continue
-		}
-		assert.Equal(t, target.String(), want, url)
-		if strings.Contains(url, "me:") && (target.server.Username != "me" || !strings.HasPrefix(target.server.Password, "se")) {
-			t.Errorf("%s: user %q, password %q", url, target.server.Username, target.server.Password)
-		}
+		t.Run(url, func(t *testing.T) {
+			target, err := parseRedis([]string{url})
+
+			require.NoError(t, err)
+			assert.Equal(t, target.String(), want)
+			if strings.Contains(url, "me:") {
+				assert.Equal(t, target.server.Username, "me")
+				assert.True(t, strings.HasPrefix(target.server.Password, "se"), "want the URL's password", target.server.Password)
+			}
+		})
 	}
 }
 
@@ -69,37 +70,44 @@ func TestUnescapedPasswordIsNotTakenForTheAddress(t *testing.T) {
 		"redis-cluster://4711#word@db",
 		"redis-cluster://4711?wo;rd@db",
 	} {
-		target, err := parseRedis([]string{url})
-		if err == nil || !strings.Contains(err.Error(), "Percent-encode") || strings.Contains(err.Error(), "4711") {
-			t.Errorf("%s: got %v and error %v, want advice to encode the password, without any part of it", url, target, err)
-		}
+		t.Run(url, func(t *testing.T) {
+			_, err := parseRedis([]string{url})
+
+			require.ErrorContains(t, err, "Percent-encode")
+			assert.NotContains(t, err.Error(), "4711", "the error must not reveal any part of the password")
+		})
 	}
 }
 
-// TestSecrets: a line break at the end of a password is not part of it, wherever it comes from.
-func TestSecrets(t *testing.T) {
+func TestTrailingNewlineIsNotPartOfPassword(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(file, []byte("from a file\r\n"), 0o600))
-	for _, tt := range []struct{ url, file, want string }{
-		{"redis-sentinel://a/main", "", "from the environment"},
-		{"redis-sentinel://:url@a/main", "", "url"},
-		{"redis-cluster://:url@a", file, "from a file"},
+	env := []string{envPassword + "=from the environment\n", envSentinelPassword + "=of the Sentinels\n"}
+
+	for _, tt := range []struct{ name, url, file, want string }{
+		{name: "environment", url: "redis-sentinel://a/main", want: "from the environment"},
+		{name: "URL", url: "redis-sentinel://:url@a/main", want: "url"},
+		{name: "file", url: "redis-cluster://:url@a", file: file, want: "from a file"},
 	} {
-		a := NewApp(nil, nil, nil, []string{envPassword + "=from the environment\n", envSentinelPassword + "=of the Sentinels\n"})
-		a.redis.urls, a.redis.passwordFile = redisURLs{tt.url}, tt.file
-		s, err := a.Connect()
-		require.NoError(t, err)
-		_, sentinelPassword := s.sentinelLogin.credentials()
-		assert.Equal(t, s.server.Password, tt.want)
-		assert.Equal(t, sentinelPassword, "of the Sentinels")
-		s.Close()
+		t.Run(tt.name, func(t *testing.T) {
+			a := NewApp(nil, nil, nil, env)
+			a.redis.urls = redisURLs{tt.url}
+			a.redis.passwordFile = tt.file
+			s, err := a.Connect()
+			require.NoError(t, err)
+			defer s.Close()
+
+			_, sentinelPassword := s.sentinelLogin.credentials()
+			assert.Equal(t, s.server.Password, tt.want)
+			assert.Equal(t, sentinelPassword, "of the Sentinels")
+		})
 	}
+
 	url := NewApp(nil, nil, nil, []string{envRedis + "=redis://:url@h\n"}).Env[envRedis]
 	assert.Equal(t, url, "redis://:url@h")
 }
 
-// TestEnvironment: another process has the same global flags, or only the URL of another Redis.
-func TestEnvironment(t *testing.T) {
+func TestEnvironmentPassesGlobalFlagsToChildProcess(t *testing.T) {
 	read := func(environ []string, args ...string) *App {
 		a := NewApp(nil, io.Discard, io.Discard, environ)
 		c := &cobra.Command{Use: "lockkeeper"}
@@ -107,61 +115,66 @@ func TestEnvironment(t *testing.T) {
 		require.NoError(t, errors.Join(c.ParseFlags(args), a.setUp(c, nil)))
 		return a
 	}
-	a := read([]string{envPassword + "=secret", "LOCKKEEPER_REDIS_KEY_FILE=k", "LOCKKEEPER_REDIS_CERT_FILE=c", "HOME=/root", envLogLevel + "=wrong"},
-		"--redis", "rediss-sentinel://:url@a,b/main", "--redis-ca-file", "ca", "--redis-key-file", "", "--redis-sentinel-user", "me", "--prefix", "", "--log-level", "debug")
-	other := read(a.Environment())
-	if !reflect.DeepEqual(other.redis, a.redis) || other.Prefix != "" || other.logLevel != "debug" || other.Env[envPassword] != "secret" || other.Env["HOME"] != "/root" {
-		t.Errorf("%+v becomes %+v", a, other)
+	env := []string{
+		envPassword + "=secret", envLogLevel + "=wrong", "HOME=/root",
+		"LOCKKEEPER_REDIS_KEY_FILE=k", "LOCKKEEPER_REDIS_CERT_FILE=c",
 	}
-	a.UseRedis("redis://c")
-	other = read(a.Environment())
-	if want := (redisFlags{urls: redisURLs{"redis://c"}}); !reflect.DeepEqual(other.redis, want) || other.Prefix != lockkeeper.DefaultPrefix || other.Env[envPassword] != "" {
-		t.Errorf("with another URL: %+v", other)
+	parent := read(env, "--redis", "rediss-sentinel://:url@a,b/main", "--redis-ca-file", "ca", "--redis-key-file", "",
+		"--redis-sentinel-user", "me", "--prefix", "", "--log-level", "debug")
+
+	child := read(parent.Environment())
+	if !reflect.DeepEqual(child.redis, parent.redis) {
+		t.Errorf("got flags %+v, want %+v", child.redis, parent.redis)
 	}
+	assert.Equal(t, child.Prefix, "")
+	assert.Equal(t, child.logLevel, "debug")
+	assert.Equal(t, child.Env[envPassword], "secret")
+	assert.Equal(t, child.Env["HOME"], "/root")
+
+	// After switching to another Redis, only its URL is passed on.
+	parent.UseRedis("redis://c")
+	child = read(parent.Environment())
+	if want := (redisFlags{urls: redisURLs{"redis://c"}}); !reflect.DeepEqual(child.redis, want) {
+		t.Errorf("got flags %+v, want %+v", child.redis, want)
+	}
+	assert.Equal(t, child.Prefix, lockkeeper.DefaultPrefix)
+	assert.Equal(t, child.Env[envPassword], "")
 }
 
-// TestNoOptionIsLost: options after the ? of a URL apply to each of several servers.
-func TestNoOptionIsLost(t *testing.T) {
-	a := NewApp(nil, nil, nil, nil)
-	a.redis.urls = redisURLs{"rediss-sentinel://me:secret@a/main/4?client_name=me&protocol=2&read_timeout=7s&write_timeout=8s&pool_size=5" +
-		"&pool_fifo=true&pool_timeout=9s&max_idle_conns=3&max_active_conns=6&conn_max_idle_time=10s&conn_max_lifetime=11s&conn_max_lifetime_jitter=1s"}
-	s, err := a.Connect()
-	require.NoError(t, err)
-	defer s.Close()
+func TestURLOptionsApplyToMultiServerClients(t *testing.T) {
+	s := connectTo(t, "rediss-sentinel://me:secret@a/main/4?client_name=me&protocol=2&read_timeout=7s&write_timeout=8s"+
+		"&pool_size=5&pool_fifo=true&pool_timeout=9s&max_idle_conns=3&max_active_conns=6"+
+		"&conn_max_idle_time=10s&conn_max_lifetime=11s&conn_max_lifetime_jitter=1s")
 	one, several := reflect.ValueOf(*s.server), reflect.ValueOf(*s.universalOptions())
+
 	compared := 0
 	for _, field := range reflect.VisibleFields(one.Type()) {
 		if value := one.FieldByIndex(field.Index); !value.IsZero() && several.FieldByName(field.Name).IsValid() {
 			compared++
 			if got := several.FieldByName(field.Name).Interface(); !reflect.DeepEqual(got, value.Interface()) {
-				t.Errorf("%s: %v becomes %v", field.Name, value, got)
+				t.Errorf("%s: got %v, want %v", field.Name, got, value)
 			}
 		}
 	}
-	if compared < 15 {
-		t.Errorf("only %d options were compared", compared)
-	}
+	assert.GreaterOrEqual(t, compared, 15, "options compared")
 }
 
-// TestTimeoutAdvice: the advice names a setting that a user of the binary can change.
-func TestTimeoutAdvice(t *testing.T) {
+func TestTimeoutAdviceNamesSettingOfTheBinary(t *testing.T) {
+	const sentinel = "redis-sentinel://a/main"
+	const lowerTimeout = "lower read_timeout in the Redis URL to 1s"
 	for _, tt := range []struct {
-		url  string
-		ttl  time.Duration
-		want string
+		name, url, want string
+		ttl             time.Duration
 	}{
-		{"redis-sentinel://a/main", 10 * time.Second, ""},
-		{"redis-sentinel://a/main", 5 * time.Second, ""},
-		{"redis-sentinel://a/main", 2 * time.Second, "give the locks a longer TTL"},
-		{"redis-sentinel://a/main?read_timeout=20s", 10 * time.Second, "lower read_timeout in the Redis URL to 1s"},
-		{"redis-sentinel://a/main?read_timeout=0", 10 * time.Second, "lower read_timeout in the Redis URL to 1s"},
-		{"redis://a?read_timeout=20s", 10 * time.Second, ""},
+		{name: "defaults", url: sentinel, ttl: 10 * time.Second},
+		{name: "shorter TTL", url: sentinel, ttl: 5 * time.Second},
+		{name: "TTL too short", url: sentinel, ttl: 2 * time.Second, want: "give the locks a longer TTL"},
+		{name: "long timeout", url: sentinel + "?read_timeout=20s", ttl: 10 * time.Second, want: lowerTimeout},
+		{name: "no timeout", url: sentinel + "?read_timeout=0", ttl: 10 * time.Second, want: lowerTimeout},
+		{name: "standalone", url: "redis://a?read_timeout=20s", ttl: 10 * time.Second},
 	} {
-		a := NewApp(nil, nil, nil, nil)
-		a.redis.urls = redisURLs{tt.url}
-		s, err := a.Connect()
-		require.NoError(t, err)
-		assert.Equal(t, s.Conn.TimeoutAdvice(tt.ttl), tt.want, tt.url, tt.ttl)
-		s.Close()
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, connectTo(t, tt.url).Conn.TimeoutAdvice(tt.ttl), tt.want)
+		})
 	}
 }

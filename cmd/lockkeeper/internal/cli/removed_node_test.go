@@ -13,12 +13,14 @@ func TestRemovedSeedNodeIsSkipped(t *testing.T) {
 	t.Parallel()
 	member := redistest.StartCluster(t, 1, 0)[0]
 	removed := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
+
 	for range 20 { // go-redis asks the seed nodes in random order
 		s := connectTo(t, "redis-cluster://"+removed.Addr()+","+member.Addr()+"?read_timeout=1m")
 		primaries, err := s.Primaries(t.Context())
 		require.NoError(t, err)
 		require.Len(t, primaries, 1)
 	}
+
 	alone := connectTo(t, "redis-cluster://"+removed.Addr()+"?read_timeout=1m")
 	err := alone.Redis.Get(t.Context(), "key").Err()
 	assert.ErrorContains(t, err, "CLUSTERDOWN", "without another seed node")
@@ -33,5 +35,5 @@ func TestRemovedNodeHookAllowsPipelines(t *testing.T) {
 	_, err := conn.Eval(t.Context(), "return 1", []string{"key"}, nil) // loads the slot map
 
 	require.NoError(t, err)
-	assert.True(t, conn.Gate("key").CanPipeline(conn, waitsForReplicas))
+	assert.True(t, conn.Gate("key").CanPipeline(conn, waitsForReplicas), "the hook must not disable pipelining")
 }

@@ -13,32 +13,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-func TestSeconds(t *testing.T) {
+func TestSecondsRoundsToMilliseconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		1518999999: "1.519", 1519 * time.Millisecond: "1.519", 0: "0", 400 * time.Microsecond: "0", -1: "-1", -time.Millisecond: "-1",
+		1518999999:              "1.519",
+		1519 * time.Millisecond: "1.519",
+		0:                       "0",
+		400 * time.Microsecond:  "0",
+		-1:                      "-1",
+		-time.Millisecond:       "-1",
 	} {
 		assert.Equal(t, fmt.Sprint(text.Seconds(d)), want, d)
 	}
 }
 
-// A network call can fail because of a deadline before the context reports its end.
-func TestTimedOut(t *testing.T) {
-	in := func(d time.Duration) context.Context { return early{t.Context(), time.Now().Add(d)} }
-	if !TimedOut(in(0)) || TimedOut(in(time.Hour)) || TimedOut(t.Context()) {
-		t.Error("it does not go by the deadline")
-	}
+// A network call can hit the deadline before the context is canceled.
+func TestTimedOutChecksTheDeadline(t *testing.T) {
+	in := func(d time.Duration) context.Context { return timerlessContext{t.Context(), time.Now().Add(d)} }
+
+	assert.True(t, TimedOut(in(0)), "at the deadline")
+	assert.False(t, TimedOut(in(time.Hour)), "before the deadline")
+	assert.False(t, TimedOut(t.Context()), "without a deadline")
 }
 
-// An early context has a deadline, but no timer that ends it.
-type early struct {
+// A timerlessContext has a deadline, but isn't canceled when it passes.
+type timerlessContext struct {
 	context.Context
 	deadline time.Time
 }
 
-func (e early) Deadline() (time.Time, bool) { return e.deadline, true }
+func (c timerlessContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
-// Control characters become escapes, and all other text stays as it is.
-func TestPlainLine(t *testing.T) {
+func TestLineEscapesOnlyControlCharacters(t *testing.T) {
 	for line, want := range map[string]string{
 		"größe 夜 👩\u200d💻 C:\\x '\"":   "größe 夜 👩\u200d💻 C:\\x '\"",
 		"a\nb\tc\u2028d\u00a0e":        "a b c d e",
@@ -48,22 +53,26 @@ func TestPlainLine(t *testing.T) {
 	} {
 		got := text.Line(line)
 		assert.Equal(t, got, want, line)
-		assert.Equal(t, text.Line(got), want, line)
+		assert.Equal(t, text.Line(got), want, "escaping must be idempotent")
 	}
 }
 
-func TestShellWord(t *testing.T) {
+func TestShellWordQuotesWhenNeeded(t *testing.T) {
 	for word, want := range map[string]string{
-		"orders:7": "orders:7", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "{user:7}:cart": "'{user:7}:cart'", "größe": "'größe'",
-		"a\nb'\"\\": `$'a\nb\'"\\'`,
+		"orders:7":      "orders:7",
+		"":              "''",
+		"a b":           "'a b'",
+		"it's":          `'it'\''s'`,
+		"{user:7}:cart": "'{user:7}:cart'",
+		"größe":         "'größe'",
+		"a\nb'\"\\":     `$'a\nb\'"\\'`,
 	} {
 		assert.Equal(t, text.ShellWord(word), want, word)
 	}
 }
 
-// TestCLILine: the redis-cli command to copy deletes on the server that was asked, on no other, and has
-// no password.
-func TestCLILine(t *testing.T) {
+// Users paste this redis-cli command, so it must never delete keys on another server.
+func TestCLILineTargetsSameServerWithoutPassword(t *testing.T) {
 	for url, want := range map[string]string{
 		"":                               "redis-cli -h 127.0.0.1 -p 6379 DEL 'a b'",
 		"redis://db:7000/2":              "redis-cli -h db -p 7000 -n 2 DEL 'a b'",
@@ -74,37 +83,43 @@ func TestCLILine(t *testing.T) {
 		"unix:///run/redis.sock?db=1":    "redis-cli -s /run/redis.sock -n 1 DEL 'a b'",
 		"unix://me:secret@/run/r s.sock": "redis-cli -s '/run/r s.sock' --user me --askpass DEL 'a b'",
 	} {
-		a := NewApp(nil, nil, nil, nil)
-		if url != "" {
-			a.redis.urls = redisURLs{url}
-		}
-		s, err := a.Connect()
-		require.NoError(t, err, url)
-		assert.Equal(t, s.CLILine("DEL", "a b"), want, url)
-		s.Close()
+		t.Run(url, func(t *testing.T) {
+			a := NewApp(nil, nil, nil, nil)
+			if url != "" {
+				a.redis.urls = redisURLs{url}
+			}
+			s, err := a.Connect()
+			require.NoError(t, err)
+			defer s.Close()
+
+			assert.Equal(t, s.CLILine("DEL", "a b"), want)
+		})
 	}
 }
 
-func TestWrapRow(t *testing.T) {
+func TestWrapRowWrapsOnlyTheLastColumn(t *testing.T) {
+	const width = 25
 	for _, tt := range []struct{ row, want string }{
-		{"JOB     LAST RUN", "JOB     LAST RUN"},
-		{"report  failed: there is no such table", "report  failed: there is\n        no such table"},
-		{"größer  失敗 失敗 失敗 失敗 失敗", "größer  失敗 失敗 失敗\n        失敗 失敗"},
-		{"see lockkeeper schedule history report", "see lockkeeper schedule history report"},
-		{"    exit code 1 of a long command line", "    exit code 1 of a long command line"},
-		{"report  https://example.com/a/long/path", "report  https://example.com/a/long/path"},
+		{row: "JOB     LAST RUN", want: "JOB     LAST RUN"},
+		{row: "report  failed: there is no such table", want: "report  failed: there is\n        no such table"},
+		{row: "größer  失敗 失敗 失敗 失敗 失敗", want: "größer  失敗 失敗 失敗\n        失敗 失敗"},
+		{row: "see lockkeeper schedule history report", want: "see lockkeeper schedule history report"},
+		{row: "    exit code 1 of a long command line", want: "    exit code 1 of a long command line"},
+		{row: "report  https://example.com/a/long/path", want: "report  https://example.com/a/long/path"},
 	} {
-		assert.Equal(t, strings.Join(wrapRow(tt.row, 25), "\n"), tt.want, tt.row)
+		assert.Equal(t, strings.Join(wrapRow(tt.row, width), "\n"), tt.want, tt.row)
 	}
 }
 
-// TestPrintJSON: a terminal obeys or hides none of the characters, and the value stays the same.
-func TestPrintJSON(t *testing.T) {
+// A terminal must not interpret or hide any character, and the value must survive a round trip.
+func TestPrintJSONEscapesControlAndInvisibleCharacters(t *testing.T) {
 	value := map[string]string{"a": "x\u202Ey\u200B\u009B\u007F\U000E0041<é日\n"}
 	var b strings.Builder
+
 	require.NoError(t, PrintJSON(&b, value))
 	want := "{\n  \"a\": \"x\\u202ey\\u200b\\u009b\\u007f\\udb40\\udc41<é日\\n\"\n}\n"
 	assert.Equal(t, b.String(), want)
+
 	var read map[string]string
 	err := json.Unmarshal([]byte(b.String()), &read)
 	require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 const linesPerWriter = 500
@@ -27,9 +28,7 @@ func TestMain(m *testing.M) { Main(m, cli.Section{Commands: []cli.Command{logAnd
 // The log reaches standard error from its own goroutine, while the command prints to it directly.
 func TestRunCollectsConcurrentOutput(t *testing.T) {
 	stderr := Run(t, "log-and-print").Stderr
-	for _, line := range []string{"logged\n", "printed\n"} {
-		if got := strings.Count(stderr, line); got != linesPerWriter {
-			t.Errorf("lines ending in %q: got %d, want %d", line, got, linesPerWriter)
-		}
-	}
+
+	assert.Equal(t, strings.Count(stderr, "logged\n"), linesPerWriter)
+	assert.Equal(t, strings.Count(stderr, "printed\n"), linesPerWriter)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestInputIsReadWhole(t *testing.T) {
+func TestParseInputInfersColumnTypes(t *testing.T) {
 	d, err := parseInput([]byte(`
 {"id":"a","n":1,"f":1.50,"s":"x","b":true,"big":123456789012345678901234567890}
 {"id":7,"n":-9223372036854775808,"f":2,"s":"","b":false,"gone":null}
@@ -27,6 +27,7 @@ func TestInputIsReadWhole(t *testing.T) {
 {"id":"d","mixed":"two"}
 `))
 	require.NoError(t, err)
+
 	types := make(map[string]flush.Type)
 	for _, c := range d.columns {
 		types[c.Name] = c.Type
@@ -38,39 +39,41 @@ func TestInputIsReadWhole(t *testing.T) {
 		assert.Equal(t, types[name], w, name)
 	}
 	assert.Equal(t, len(types), len(want), types)
-	if got := d.records[0].fields["f"]; got != "1.50" {
-		t.Errorf("a number became %q: it must stay as it was written", got)
-	}
+	assert.Equal(t, d.records[0].fields["f"], "1.50", "a number must keep its original text")
 	assert.Equal(t, d.records[1].id, "7")
 }
 
 func TestBadInputIsRefusedWithItsLine(t *testing.T) {
-	for _, c := range []struct{ name, text, want string }{
-		{"nothing", "\n\n", "no object"},
-		{"no id", `{"a":1}`, "line 1: missing id"},
-		{"null id", `{"id":null,"a":1}`, "line 1: missing id"},
-		{"only an id", `{"id":"x"}`, "no other field"},
-		{"nested", "{\"id\":\"x\",\"a\":1}\n{\"id\":\"y\",\"a\":[1]}", "line 2: field \"a\": nested values"},
-		{"an array", "[\n{\"id\":\"x\",\"a\":1}]", "line 1: unexpected JSON array; use one JSON object per line"},
-		{"CSV", "id,a\nx,1", "line 1: not a JSON object; use one JSON object per line"},
-		{"an object over several lines", "{\n \"id\":\"x\",\"a\":1}", "line 1: incomplete JSON object"},
-		{"curly quotes", `{“id”:“x”,“a”:1}`, "line 1: curly quotes"},
-		{"half a character", `{"id":"x","a":"\ud83d"}`, `line 1: field "a": unpaired UTF-16 surrogate`},
-		{"a long line", "\n" + strings.Repeat("x", maxLine+1), "line 2: too long (16777217 bytes; the limit is 16777216)"},
-		{"two values", `{"id":"x","a":1} {"id":"y","a":1}`, "more than one"},
-		{"twice", "{\"id\":\"x\",\"a\":1}\n\n{\"id\":\"x\",\"a\":2}", `line 3: duplicate id "x" (first used on line 1)`},
-		{"column name", `{"id":"x","a?b":1}`, `column name "a?b"`},
-		{"NUL", `{"id":"x","a":"\u0000"}`, "NUL"},
+	for _, tt := range []struct{ name, text, want string }{
+		{name: "nothing", text: "\n\n", want: "no object"},
+		{name: "no id", text: `{"a":1}`, want: "line 1: missing id"},
+		{name: "null id", text: `{"id":null,"a":1}`, want: "line 1: missing id"},
+		{name: "only an id", text: `{"id":"x"}`, want: "no other field"},
+		{name: "nested", text: "{\"id\":\"x\",\"a\":1}\n{\"id\":\"y\",\"a\":[1]}",
+			want: "line 2: field \"a\": nested values"},
+		{name: "an array", text: "[\n{\"id\":\"x\",\"a\":1}]",
+			want: "line 1: unexpected JSON array; use one JSON object per line"},
+		{name: "CSV", text: "id,a\nx,1", want: "line 1: not a JSON object; use one JSON object per line"},
+		{name: "an object over several lines", text: "{\n \"id\":\"x\",\"a\":1}", want: "line 1: incomplete JSON object"},
+		{name: "curly quotes", text: `{“id”:“x”,“a”:1}`, want: "line 1: curly quotes"},
+		{name: "half a character", text: `{"id":"x","a":"\ud83d"}`, want: `line 1: field "a": unpaired UTF-16 surrogate`},
+		{name: "a long line", text: "\n" + strings.Repeat("x", maxLine+1),
+			want: "line 2: too long (16777217 bytes; the limit is 16777216)"},
+		{name: "two values", text: `{"id":"x","a":1} {"id":"y","a":1}`, want: "more than one"},
+		{name: "twice", text: "{\"id\":\"x\",\"a\":1}\n\n{\"id\":\"x\",\"a\":2}",
+			want: `line 3: duplicate id "x" (first used on line 1)`},
+		{name: "column name", text: `{"id":"x","a?b":1}`, want: `column name "a?b"`},
+		{name: "NUL", text: `{"id":"x","a":"\u0000"}`, want: "NUL"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			_, err := parseInput([]byte(c.text))
-			assert.ErrorContains(t, err, c.want)
+		t.Run(tt.name, func(t *testing.T) {
+			_, err := parseInput([]byte(tt.text))
+			assert.ErrorContains(t, err, tt.want)
 		})
 	}
 }
 
-// compared makes three keys with equal rows, calls plant to change some of them, and compares.
-func compared(t *testing.T, plant func(m *miniredis.Miniredis, db *sql.DB)) *Comparison {
+// compareAfter creates three keys with matching rows, lets plant change them, and compares Redis with the database.
+func compareAfter(t *testing.T, plant func(m *miniredis.Miniredis, db *sql.DB)) *Comparison {
 	t.Helper()
 	m := miniredis.RunT(t)
 	rdb := redis.NewClient(&redis.Options{Addr: m.Addr()})
@@ -79,17 +82,21 @@ func compared(t *testing.T, plant func(m *miniredis.Miniredis, db *sql.DB)) *Com
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	data := &dataset{columns: []flush.Column{
-		{Name: "name", Type: flush.Text}, {Name: "n", Type: flush.Int64}, {Name: "f", Type: flush.Float64}, {Name: "b", Type: flush.Bool},
+		{Name: "name", Type: flush.Text}, {Name: "n", Type: flush.Int64},
+		{Name: "f", Type: flush.Float64}, {Name: "b", Type: flush.Bool},
 	}}
 	mapping := data.mapping("j")
 	sink, err := flush.NewSQL(db, dialect, []flush.Mapping{mapping})
 	require.NoError(t, err)
 	require.NoError(t, sink.Migrate(t.Context()))
+
+	const insert = `INSERT INTO items (id, name, n, f, b, lockkeeper_version) VALUES (?, ?, ?, 3.0, 1, 1)`
 	for _, id := range []string{"1", "2", "3"} {
 		m.HSet(dataKey("j", id), "name", "n"+id, "n", id, "f", "3.0", "b", "true")
-		_, err := db.Exec(`INSERT INTO items (id, name, n, f, b, lockkeeper_version) VALUES (?, ?, ?, 3.0, 1, 1)`, id, "n"+id, id)
+		_, err := db.Exec(insert, id, "n"+id, id)
 		require.NoError(t, err)
 	}
+
 	plant(m, db)
 	c, err := compare(t.Context(), rdb, db, "j", &mapping)
 	require.NoError(t, err)
@@ -103,65 +110,72 @@ func TestCompareFindsEveryDifference(t *testing.T) {
 			assert.NoError(t, err)
 		}
 	}
-	for _, c := range []struct {
+	for _, tt := range []struct {
 		name  string
 		plant func(*miniredis.Miniredis, *sql.DB)
 		want  int
 	}{
-		{"equal", func(*miniredis.Miniredis, *sql.DB) {}, 0},
-		{"stale text", exec(`UPDATE items SET name = 'old' WHERE id = '2'`), 1},
-		{"stale number", exec(`UPDATE items SET n = 99 WHERE id = '2'`), 1},
-		{"stale float", exec(`UPDATE items SET f = 3.5 WHERE id = '2'`), 1},
-		{"stale bool", exec(`UPDATE items SET b = 0 WHERE id = '2'`), 1},
-		{"null for a value", exec(`UPDATE items SET name = NULL WHERE id = '2'`), 1},
-		{"lost row", exec(`DELETE FROM items WHERE id = '3'`), 1},
-		{"lost delete", func(m *miniredis.Miniredis, _ *sql.DB) { m.Del(dataKey("j", "1")) }, 1},
-		{"empty for null", func(m *miniredis.Miniredis, db *sql.DB) {
+		{name: "equal", plant: func(*miniredis.Miniredis, *sql.DB) {}, want: 0},
+		{name: "stale text", plant: exec(`UPDATE items SET name = 'old' WHERE id = '2'`), want: 1},
+		{name: "stale number", plant: exec(`UPDATE items SET n = 99 WHERE id = '2'`), want: 1},
+		{name: "stale float", plant: exec(`UPDATE items SET f = 3.5 WHERE id = '2'`), want: 1},
+		{name: "stale bool", plant: exec(`UPDATE items SET b = 0 WHERE id = '2'`), want: 1},
+		{name: "null for a value", plant: exec(`UPDATE items SET name = NULL WHERE id = '2'`), want: 1},
+		{name: "lost row", plant: exec(`DELETE FROM items WHERE id = '3'`), want: 1},
+		{name: "lost delete", plant: func(m *miniredis.Miniredis, _ *sql.DB) { m.Del(dataKey("j", "1")) }, want: 1},
+		{name: "empty for null", plant: func(m *miniredis.Miniredis, db *sql.DB) {
 			m.HDel(dataKey("j", "1"), "name")
 			exec(`UPDATE items SET name = '' WHERE id = '1'`)(m, db)
-		}, 1},
-		{"two", func(m *miniredis.Miniredis, _ *sql.DB) { m.HSet(dataKey("j", "1"), "n", "5", "name", "x") }, 2},
+		}, want: 1},
+		{name: "two", plant: func(m *miniredis.Miniredis, _ *sql.DB) {
+			m.HSet(dataKey("j", "1"), "n", "5", "name", "x")
+		}, want: 2},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			if got := compared(t, c.plant); got.Differences != c.want {
-				t.Errorf("%d differences %v, want %d", got.Differences, got.Examples, c.want)
-			}
+		t.Run(tt.name, func(t *testing.T) {
+			got := compareAfter(t, tt.plant)
+			assert.Equal(t, got.Differences, tt.want, got.Examples)
 		})
 	}
 }
 
-func TestSummaryIsNotOKWithoutItsFaults(t *testing.T) {
-	good := func() (*scenario, *Comparison, *Summary) {
-		b := newBoard([]string{"a", "b"})
-		b.takeover = []Takeover{{Cause: "killed"}}
-		b.refused = 1
-		return &scenario{environment: &environment{data: &dataset{}}, board: b, writer: &writer{}}, &Comparison{Keys: 1, Rows: 1}, &Summary{}
+func TestSummaryIsOKOnlyIfFaultsOccurredAndDataMatches(t *testing.T) {
+	type outcome struct {
+		scenario *scenario
+		compared Comparison
+		summary  Summary
 	}
-	for _, c := range []struct {
-		name  string
-		spoil func(*scenario, *Comparison, *Summary)
-		ok    bool
+	for _, tt := range []struct {
+		name   string
+		change func(*outcome)
+		wantOK bool
 	}{
-		{"good", func(*scenario, *Comparison, *Summary) {}, true},
-		{"a difference", func(_ *scenario, c *Comparison, _ *Summary) { c.Differences = 1 }, false},
-		{"nothing compared", func(_ *scenario, c *Comparison, _ *Summary) { c.Keys = 0 }, false},
-		{"no takeover", func(s *scenario, _ *Comparison, _ *Summary) { s.board.takeover = nil }, false},
-		{"nothing refused", func(s *scenario, _ *Comparison, _ *Summary) { s.board.refused = 0 }, false},
-		{"parked", func(_ *scenario, _ *Comparison, sum *Summary) { sum.Parked = 1 }, false},
-		{"a view doubled", func(_ *scenario, _ *Comparison, sum *Summary) { sum.Views = &Views{Counted: 1, Stored: 2} }, false},
-		{"a view lost by the load", func(_ *scenario, _ *Comparison, sum *Summary) { sum.Reloaded = &Reload{Views: &Views{Counted: 1}} }, false},
-		{"a failure", func(_ *scenario, _ *Comparison, sum *Summary) { sum.fail(ErrUsage) }, false},
-		{"input lost", func(s *scenario, _ *Comparison, _ *Summary) {
-			s.data = &dataset{restore: true, records: make([]record, 2)}
-		}, false},
+		{name: "good", change: func(*outcome) {}, wantOK: true},
+		{name: "a difference", change: func(o *outcome) { o.compared.Differences = 1 }},
+		{name: "nothing compared", change: func(o *outcome) { o.compared.Keys = 0 }},
+		{name: "no takeover", change: func(o *outcome) { o.scenario.board.takeover = nil }},
+		{name: "nothing rejected", change: func(o *outcome) { o.scenario.board.refused = 0 }},
+		{name: "parked", change: func(o *outcome) { o.summary.Parked = 1 }},
+		{name: "a view doubled", change: func(o *outcome) { o.summary.Views = &Views{Counted: 1, Stored: 2} }},
+		{name: "a view lost on reload", change: func(o *outcome) { o.summary.Reloaded = &Reload{Views: &Views{Counted: 1}} }},
+		{name: "a failure", change: func(o *outcome) { o.summary.fail(ErrUsage) }},
+		{name: "input lost", change: func(o *outcome) {
+			o.scenario.data = &dataset{restore: true, records: make([]record, 2)}
+		}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			s, cmp, sum := good()
-			c.spoil(s, cmp, sum)
-			sum.finish(s, cmp, false)
-			if sum.OK != c.ok {
-				t.Errorf("OK %t, failures %v", sum.OK, sum.Failures)
+		t.Run(tt.name, func(t *testing.T) {
+			b := newBoard([]string{"a", "b"})
+			b.takeover = []Takeover{{Cause: "killed"}}
+			b.refused = 1
+			o := &outcome{
+				scenario: &scenario{environment: &environment{data: &dataset{}}, board: b, writer: &writer{}},
+				compared: Comparison{Keys: 1, Rows: 1},
 			}
+			tt.change(o)
+
+			const endedEarly = false
+			o.summary.finish(o.scenario, &o.compared, endedEarly)
+
+			assert.Equal(t, o.summary.OK, tt.wantOK, o.summary.Failures)
 		})
 	}
 }
@@ -170,74 +184,84 @@ func TestBoardMeasuresGaps(t *testing.T) {
 	b := newBoard([]string{"a", "b"})
 	a, other := &process{name: "a"}, &process{name: "b"}
 	at := func(ms int) time.Time { return b.start.Add(time.Duration(ms) * time.Millisecond) }
+
 	b.apply(report{a, at(0), event{Kind: active, Epoch: 1}})
 	b.apply(report{a, at(1000), event{Kind: freezing}})
 	b.apply(report{other, at(1250), event{Kind: active, Epoch: 2}})
 	b.apply(report{a, at(2000), event{Kind: refused, Epoch: 1}})
-	b.apply(report{a, at(2001), event{Kind: endedTerm, Epoch: 1}}) // this worker was no longer active, so there is no outage
+	b.apply(report{a, at(2001), event{Kind: endedTerm, Epoch: 1}}) // no outage: this worker was already inactive
+
 	require.Equal(t, b.refused, 1)
 	require.Equal(t, b.outage, nil)
 	require.Equal(t, b.active, "b")
 	require.Len(t, b.takeover, 1)
 	got := b.takeover[0]
-	assert.Equal(t, got.GapMS, 250)
+	assert.Equal(t, got.GapMS, 1250-1000)
 	assert.Equal(t, got.Cause, "stopped")
 	assert.Equal(t, got.From, "a")
 	assert.Equal(t, got.To, "b")
 	assert.Equal(t, got.Epoch, 2)
 }
 
-func TestPulse(t *testing.T) {
+func TestHeartbeatGivesUpAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		answers := []error{nil, errors.New("gone"), nil, errors.New("gone")}
-		asked := 0
-		p := newHeartbeat(func(context.Context) error {
-			err := answers[min(asked, len(answers)-1)]
-			asked++
+		results := []error{nil, errors.New("gone"), nil, errors.New("gone")}
+		pings := 0
+		beat := newHeartbeat(func(context.Context) error {
+			err := results[min(pings, len(results)-1)]
+			pings++
 			return err
 		})
-		p.timeout = 500 * time.Millisecond
+		beat.timeout = 500 * time.Millisecond
+
 		ended := false
-		p.run(t.Context(), func() { ended = true })
-		silent, err := p.downtime()
-		assert.True(t, ended)
-		assert.GreaterOrEqual(t, asked, 5)
-		assert.GreaterOrEqual(t, silent, p.timeout)
+		beat.run(t.Context(), func() { ended = true })
+
+		downtime, err := beat.downtime()
+		assert.True(t, ended, "the heartbeat must end the demo")
+		assert.GreaterOrEqual(t, pings, 5)
+		assert.GreaterOrEqual(t, downtime, beat.timeout)
 		assert.Error(t, err)
-		p.record(nil)
-		if silent, err := p.downtime(); silent != 0 || err != nil {
-			t.Errorf("it answers again: %s, %v", silent, err)
-		}
+
+		beat.record(nil)
+		downtime, err = beat.downtime()
+		assert.Equal(t, downtime, 0, "after Redis responds again")
+		assert.NoError(t, err)
 	})
 }
 
-func TestWhatIsNotKnownIsNotShown(t *testing.T) {
+func TestScreenShowsUnknownBacklogDuringOutage(t *testing.T) {
 	b := newBoard([]string{"a"})
-	s := &screen{scenario: &scenario{environment: &environment{redis: "host:1", options: &Options{Width: func() int { return 80 }}}, board: b, writer: &writer{}}}
+	env := &environment{redis: "host:1", options: &Options{Width: func() int { return 80 }}}
+	s := &screen{scenario: &scenario{environment: env, board: b, writer: &writer{}}}
 	r := snapshot{err: errors.New("refused"), downtime: 3200 * time.Millisecond, rows: 7}
 	const want = "Redis at host:1 has been UNRESPONSIVE for 3.2 s (refused)"
+
 	frame := strings.Join(s.lines(r), "\n")
+
 	assert.Contains(t, frame, "  backlog    unknown: "+want)
 	assert.Contains(t, frame, "  database   7 rows")
 }
 
-// Without a terminal, each event has one line, an outage has two, and a quiet time has none.
+// Each event prints one line, an outage prints two, and idle time prints nothing.
 func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		b, p := newBoard([]string{"a"}), newHeartbeat(nil)
-		s := newScreen(&scenario{environment: &environment{redis: "host:1", options: &Options{Screen: &out}}, board: b, heartbeat: p})
+		b := newBoard([]string{"a"})
+		beat := newHeartbeat(nil)
+		env := &environment{redis: "host:1", options: &Options{Screen: &out}}
+		s := newScreen(&scenario{environment: env, board: b, heartbeat: beat})
 		ctx, stop := context.WithCancel(t.Context())
 		go s.run(ctx)
 		synctest.Wait()
 		out.Reset() // the title
 
-		time.Sleep(100 * time.Millisecond) // so that no event comes at the instant at which the screen looks
+		time.Sleep(100 * time.Millisecond) // so that no event coincides with the screen's polling
 		for _, happen := range []func(){
 			func() { b.apply(report{&process{name: "a"}, time.Now(), event{Kind: active, Epoch: 1}}) },
 			func() { b.apply(report{&process{name: "a"}, time.Now(), event{Kind: wrote}}) },
-			func() { p.record(nil); p.record(errors.New("refused")) },
-			func() { p.record(nil) },
+			func() { beat.record(nil); beat.record(errors.New("refused")) },
+			func() { beat.record(nil) },
 		} {
 			happen()
 			time.Sleep(5 * time.Second)
@@ -251,9 +275,7 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
  15.20 s  Redis at host:1 is responding again
  20.10 s  the end
 `
-		if out.String() != want {
-			t.Errorf("the screen has\n%swant\n%s", &out, want)
-		}
+		assert.Equal(t, out.String(), want)
 	})
 }
 
@@ -262,36 +284,40 @@ func TestLinesAreCutToTheTerminal(t *testing.T) {
 }
 
 // A fakeStdin is the standard input of a fake worker. It passes commands to the test.
-type fakeStdin struct{ told chan string }
+type fakeStdin struct{ commands chan string }
 
 func (s fakeStdin) Write(p []byte) (int, error) {
-	s.told <- strings.TrimSpace(string(p))
+	s.commands <- strings.TrimSpace(string(p))
 	return len(p), nil
 }
 
 func (fakeStdin) Close() error { return nil }
 
-// If a worker loses its lease before it has read a batch, the director stops the next one.
-func TestFreezeTakesTheNextWorker(t *testing.T) {
+// If a worker loses its lease before it has read a batch, the fault injector targets the next one.
+func TestFreezeMovesOnIfWorkerLosesLease(t *testing.T) {
 	b := newBoard([]string{"a", "b"})
-	a, other := &process{name: "a", stdin: fakeStdin{make(chan string, 9)}}, &process{name: "b", stdin: fakeStdin{make(chan string, 9)}}
-	d := &faultInjector{board: b, fleet: &fleet{processes: []*process{a, other}}, ttl: time.Second}
+	stdin := fakeStdin{make(chan string, 9)}
+	a := &process{name: "a", stdin: stdin}
+	other := &process{name: "b", stdin: fakeStdin{make(chan string, 9)}}
+	injector := &faultInjector{board: b, fleet: &fleet{processes: []*process{a, other}}, ttl: time.Second}
 	b.apply(report{a, time.Now(), event{Kind: active, Epoch: 1}})
+
 	type result struct {
 		stopped bool
 		err     error
 	}
 	done := make(chan result, 1)
 	go func() {
-		stopped, err := d.freeze(t.Context(), a)
+		stopped, err := injector.freeze(t.Context(), a)
 		done <- result{stopped, err}
 	}()
-	require.Equal(t, <-a.stdin.(fakeStdin).told, cmdFreeze)
+	require.Equal(t, <-stdin.commands, cmdFreeze)
 	b.apply(report{a, time.Now(), event{Kind: endedTerm, Epoch: 1, Error: "lost"}})
 	b.apply(report{other, time.Now(), event{Kind: active, Epoch: 2}})
+
 	got := <-done
-	require.False(t, got.stopped)
+	require.False(t, got.stopped, "a worker without the lease must not be frozen")
 	require.NoError(t, got.err)
-	assert.Equal(t, <-a.stdin.(fakeStdin).told, cmdCancelFreeze)
-	assert.Equal(t, d.activeProcess(t.Context()), other)
+	assert.Equal(t, <-stdin.commands, cmdCancelFreeze)
+	assert.Equal(t, injector.activeProcess(t.Context()), other)
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -26,30 +25,32 @@ func newLocks(t *testing.T) *lockkeeper.Client {
 	return locks
 }
 
-// TestProcessCloses: Close does not wait for an answer that is not finished.
-func TestProcessCloses(t *testing.T) {
-	asked, over := make(chan struct{}), make(chan struct{})
+func TestCloseDoesNotWaitForInFlightRequests(t *testing.T) {
+	started, unblock := make(chan struct{}), make(chan struct{})
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	p := newProcess(newLocks(t))
 	p.serve(slog.New(slog.DiscardHandler), listener, func() error {
-		close(asked)
-		<-over
+		close(started)
+		<-unblock
 		return nil
 	})
-	answered := make(chan error)
+
+	requestErr := make(chan error)
 	go func() {
-		answer, err := http.Get("http://" + listener.Addr().String() + "/readyz")
+		response, err := http.Get("http://" + listener.Addr().String() + "/readyz")
 		if err == nil {
-			_ = answer.Body.Close()
+			_ = response.Body.Close()
 		}
-		answered <- err
+		requestErr <- err
 	}()
-	<-asked
+	<-started
+
 	p.Close()
-	assert.Error(t, <-answered, "the client got an answer from a server that was closed before")
-	close(over)
-	(*Process)(nil).Close()
+
+	assert.Error(t, <-requestErr, "the request must be aborted")
+	close(unblock)
+	(*Process)(nil).Close() // must not panic
 }
 
 // A brokenListener fails like one with a closed file descriptor.
@@ -62,11 +63,12 @@ func TestProcessOutlivesItsListener(t *testing.T) {
 	require.NoError(t, err)
 	var log bytes.Buffer
 	p := newProcess(newLocks(t))
+
 	p.serve(slog.New(slog.NewTextHandler(&log, nil)), brokenListener{listener}, nil)
 	p.serving.Wait()
 	p.Trace("x").Late(0)
 	p.Close()
-	if !strings.Contains(log.String(), "the metrics server has failed") || !strings.Contains(log.String(), "broken") {
-		t.Errorf("the log has %q", &log)
-	}
+
+	assert.Contains(t, log.String(), "the metrics server has failed")
+	assert.Contains(t, log.String(), "broken")
 }

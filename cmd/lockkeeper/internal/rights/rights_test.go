@@ -1,7 +1,6 @@
 package rights_test
 
 import (
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -18,33 +17,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// documented returns the text of docs/operations/redis-acl.md that matches the parentheses of a pattern.
+// documented returns the text in docs/operations/redis-acl.md that pattern's only group captures.
 func documented(t *testing.T, pattern string) string {
 	t.Helper()
 	const page = "docs/operations/redis-acl.md"
 	text, err := os.ReadFile("../../../../" + page)
 	require.NoError(t, err)
 	match := regexp.MustCompile(pattern).FindSubmatch(text)
-	if match == nil {
-		t.Fatalf("%s has nothing like %s", page, pattern)
-	}
+	require.Len(t, match, 2, page+" must match "+pattern)
 	return string(match[1])
 }
 
-// TestDocumented: docs/ and this package list the same rights. Tests of the packages that use them check that all
-// are needed, and that they are enough.
-func TestDocumented(t *testing.T) {
+// The packages that use these permissions test that they are necessary and sufficient.
+func TestPermissionsMatchDocumentation(t *testing.T) {
 	want := documented(t, `(?m)^ACL SETUSER locks on >password (.*)$`)
 	got := rights.Locks("lockkeeper:").Rule("locks")
-	assert.Equal(t, got, "ACL SETUSER locks on >PASSWORD "+want, want)
-	commands := func(use rights.Requirements) string { return "+" + strings.Join(use.Commands, " +") }
+	assert.Equal(t, got, "ACL SETUSER locks on >PASSWORD "+want)
+
+	commands := func(required rights.Requirements) string { return "+" + strings.Join(required.Commands, " +") }
 	want = documented(t, `(?m)^ACL SETUSER locks ~player:\* \+scan (.*)$`)
 	assert.Equal(t, commands(rights.Worker()), want)
+
 	want = documented(t, `(?m)^ACL SETUSER locks (\+.*)$`)
 	assert.Equal(t, commands(rights.Schedule()), want)
 }
 
-func TestLocksOfAPrefix(t *testing.T) {
+func TestLockPatternsFollowPrefix(t *testing.T) {
 	for prefix, want := range map[string]string{
 		"":       "~* resetchannels &wake:*",
 		"app:":   "~app:* ~{app:* resetchannels &app:wake:*",
@@ -56,86 +54,110 @@ func TestLocksOfAPrefix(t *testing.T) {
 	}
 }
 
-// Without a prefix, the first pattern is *, and the server refuses any further one.
-func TestServerTakesTheRule(t *testing.T) {
+// Without a prefix, the first key pattern is *, after which Redis rejects any other.
+func TestServerAcceptsRule(t *testing.T) {
+	const onCluster = true
 	server := redistest.Start(t)
 	for _, prefix := range []string{"", "app:", "{app}:"} {
-		use := rights.Locks(prefix).And(rights.Follow(prefix, true, nil)).And(rights.Worker("player:*"))
-		server.Do(t, strings.Fields(use.Rule("locks"))...)
+		required := rights.Locks(prefix).And(rights.Follow(prefix, onCluster, nil)).And(rights.Worker("player:*"))
+		server.Do(t, strings.Fields(required.Rule("locks"))...)
 	}
 }
 
-// TestEachRightIsMissed: if a user lacks one right, Missing finds exactly this one, and leaves no key behind.
-func TestEachRightIsMissed(t *testing.T) {
+func TestMissingFindsEachPermissionAndLeavesNoKeys(t *testing.T) {
 	server := redistest.Start(t)
-	use := rights.Locks("lockkeeper:").And(rights.Worker("player:*")).And(rights.Schedule())
-	all := strings.Fields(use.Rule("locks"))[5:]
-	if missing, err := find(t, server, use, all); err != nil || len(missing) > 0 {
-		t.Errorf("with all of %s: %s, %v", all, missing, err)
-	}
-	for _, right := range all {
-		if !strings.ContainsAny(right[:1], "+~&") || right == "+hello" || right == "+ping" {
+	required := rights.Locks("lockkeeper:").And(rights.Worker("player:*")).And(rights.Schedule())
+	all := strings.Fields(strings.TrimPrefix(required.Rule("locks"), "ACL SETUSER locks on >PASSWORD "))
+
+	missing, err := findMissing(t, server, required, all)
+	assert.NoError(t, err)
+	assert.Len(t, missing, 0)
+
+	for _, permission := range all {
+		if !strings.ContainsAny(permission[:1], "+~&") || permission == "+hello" || permission == "+ping" {
 			continue
 		}
-		rest := slices.DeleteFunc(slices.Clone(all), func(r string) bool { return r == right })
-		if missing, err := find(t, server, use, rest); !slices.Equal(missing, []string{right}) || err != nil && !rights.Refused(err) {
-			t.Errorf("without %s: %s, %v", right, missing, err)
-		}
+		t.Run(permission, func(t *testing.T) {
+			rest := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return p == permission })
+
+			missing, err := findMissing(t, server, required, rest)
+
+			assert.SliceEqual(t, missing, []string{permission})
+			if !rights.Refused(err) {
+				assert.NoError(t, err)
+			}
+		})
 	}
-	if n := server.Do(t, "DBSIZE"); n != int64(0) {
-		t.Errorf("%d keys are left", n)
-	}
+
+	assert.Equal(t, server.Do(t, "DBSIZE").(int64), 0, "leftover keys")
 }
 
-// find makes a user with some rights, and returns the missing ones.
-func find(t *testing.T, server *redistest.Server, use rights.Requirements, have []string) ([]string, error) {
+// findMissing creates a user with the given permissions and returns the required ones that it lacks.
+func findMissing(t *testing.T, server *redistest.Server, required rights.Requirements, have []string) ([]string, error) {
 	t.Helper()
 	server.Do(t, "ACL", "DELUSER", "locks")
 	server.Do(t, append([]string{"ACL", "SETUSER", "locks", "on", ">pw"}, have...)...)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locks", Password: "pw", MaxRetries: -1})
 	defer rdb.Close()
-	lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), use, "probe")
-	assert.LessOrEqual(t, len(lack.Unsupported), 0, lack.Unsupported)
+
+	lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), required, "probe")
+	assert.Len(t, lack.Unsupported, 0)
 	return lack.Denied, err
 }
 
-// TestUserNames: redis-cli can read any name of a user.
-func TestUserNames(t *testing.T) {
+func TestUserNamesAreQuotedForRedisCLI(t *testing.T) {
 	for user, want := range map[string]string{
-		"locks": "locks", "it's": `"it's"`, "größe": "größe", "two words": `"two words"`, `it's "me"`: `"it's \"me\""`, `a\b`: `"a\\b"`,
-		"a\nb\xff": `"a\x0ab\xff"`, "a\u202eb": `"a\xe2\x80\xaeb"`,
+		"locks":     "locks",
+		"it's":      `"it's"`,
+		"größe":     "größe",
+		"two words": `"two words"`,
+		`it's "me"`: `"it's \"me\""`,
+		`a\b`:       `"a\\b"`,
+		"a\nb\xff":  `"a\x0ab\xff"`,
+		"a\u202eb":  `"a\xe2\x80\xaeb"`,
 	} {
 		for _, line := range []string{rights.Grant(user, []string{"+get"}), rights.Locks("").Rule(user)} {
 			if !strings.HasPrefix(line, "ACL SETUSER "+want+" ") {
-				t.Errorf("%q: %s", user, line)
+				t.Errorf("got %q, want the user name %s", line, want)
 			}
 		}
 	}
 }
 
-// TestDisabledCommands: Missing finds exactly the commands that the server does not have.
-func TestDisabledCommands(t *testing.T) {
-	use := rights.Locks("lockkeeper:").And(rights.Worker("player:*")).And(rights.Schedule())
+func TestMissingFindsDisabledCommands(t *testing.T) {
+	required := rights.Locks("lockkeeper:").And(rights.Worker("player:*")).And(rights.Schedule())
+	rename := func(command, to string) []string { return []string{"--rename-command", command, to} }
 	for _, tt := range []struct {
-		disabled []string
-		want     string
+		name       string
+		args, want []string
+		mayFail    bool
 	}{
-		{[]string{"--rename-command", "ZADD", "other", "--rename-command", "PUBSUB", "", "--rename-command", "LPUSH", ""}, "[+zadd +pubsub|numsub +lpush]"},
-		{[]string{"--rename-command", "EVALSHA", ""}, "[+evalsha]"},
-		{[]string{"--rename-command", "SUBSCRIBE", ""}, "[+subscribe]"},
-		{[]string{"--rename-command", "EVAL", ""}, "[+eval]"},
+		{
+			name: "several commands",
+			args: slices.Concat(rename("ZADD", "other"), rename("PUBSUB", ""), rename("LPUSH", "")),
+			want: []string{"+zadd", "+pubsub|numsub", "+lpush"},
+		},
+		{name: "EVALSHA", args: rename("EVALSHA", ""), want: []string{"+evalsha"}},
+		{name: "SUBSCRIBE", args: rename("SUBSCRIBE", ""), want: []string{"+subscribe"}},
+		{name: "EVAL", args: rename("EVAL", ""), want: []string{"+eval"}, mayFail: true},
 	} {
-		server := redistest.Start(t, redistest.Args(tt.disabled...))
-		rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
-		defer rdb.Close()
-		lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), use, "probe")
-		if fmt.Sprint(lack.Unsupported) != tt.want || len(lack.Denied) > 0 || err != nil && tt.want != "[+eval]" {
-			t.Errorf("%q: %+v, %v", tt.disabled, lack, err)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			server := redistest.Start(t, redistest.Args(tt.args...))
+			rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
+			defer rdb.Close()
+
+			lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), required, "probe")
+
+			assert.SliceEqual(t, lack.Unsupported, tt.want)
+			assert.Len(t, lack.Denied, 0)
+			if !tt.mayFail {
+				assert.NoError(t, err)
+			}
+		})
 	}
 }
 
-func TestRefused(t *testing.T) {
+func TestRefusedRecognizesOnlyACLErrors(t *testing.T) {
 	for line, want := range map[string]bool{
 		"NOPERM User locks has no permissions to run the 'get' command":                                      true,
 		"NOPERM this user has no permissions to access one of the keys used as arguments":                    true,
@@ -147,17 +169,17 @@ func TestRefused(t *testing.T) {
 	} {
 		assert.Equal(t, rights.Refused(lockkeeper.NewReplyError(line)), want, line)
 	}
-	if rights.Refused(nil) {
-		t.Error("no error is a refusal")
-	}
+	assert.False(t, rights.Refused(nil), "a nil error")
 }
 
-// TestFixedKeyIsLeftAlone: the trials delete their key, so a key of the application is never tried.
-func TestFixedKeyIsLeftAlone(t *testing.T) {
+// A probe deletes the key that it uses.
+func TestMissingNeverProbesApplicationKey(t *testing.T) {
 	server := redistest.Start(t)
 	server.Do(t, "RPUSH", "log", "1", "2", "3")
-	missing, _ := find(t, server, rights.Locks("lockkeeper:").And(rights.Worker("log")), []string{"~log", "&*", "+@all"})
-	if n := server.Do(t, "LLEN", "log"); n != int64(3) || len(missing) != 2 {
-		t.Errorf("%v entries are left; missing are %s", n, missing)
-	}
+	required := rights.Locks("lockkeeper:").And(rights.Worker("log"))
+
+	missing, _ := findMissing(t, server, required, []string{"~log", "&*", "+@all"})
+
+	assert.Equal(t, server.Do(t, "LLEN", "log").(int64), 3)
+	assert.Len(t, missing, 2)
 }

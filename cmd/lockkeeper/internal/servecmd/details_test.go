@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func wantHidden(t *testing.T, where, text string, secrets ...string) {
+func assertHidden(t *testing.T, where, text string, secrets ...string) {
 	t.Helper()
 	for _, secret := range secrets {
 		assert.NotContains(t, text, secret, where)
@@ -24,11 +24,13 @@ func TestReadOnlyUserSeesMappings(t *testing.T) {
 	env := clitest.NewFlushEnv(t, "").Migrate()
 	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
-	reads, _ := documentedRights(t)
+	reads, _ := documentedPermissions(t)
 	url := clitest.CreateUser(t, env.Server, reads...)
+
 	page := clitest.Serve(t, url)
 	page.WaitForResponse("/flush/players", http.StatusOK, "<dt>Interval</dt>")
-	page.WaitForResponse("/api/v1/flush/players", http.StatusOK, `"mappings":[{"name":"player","keys":"player:{id}","type":"hash","table":"player"}`)
+	const mappings = `"mappings":[{"name":"player","keys":"player:{id}","type":"hash","table":"player"}`
+	page.WaitForResponse("/api/v1/flush/players", http.StatusOK, mappings)
 
 	// The mappings outlive the worker. A new server has nothing cached.
 	worker.Stop()
@@ -38,9 +40,10 @@ func TestReadOnlyUserSeesMappings(t *testing.T) {
 func TestCrontabJobsShowTheirLines(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	crontab := clitest.WriteFile(t, "app.crontab", "CRON_TZ=UTC\n0 0 29 2 * true hunter2 a\n# hunter2\n0 0 29 2 * true hunter2 b\n")
+	crontab := clitest.WriteFile(t, "app.crontab",
+		"CRON_TZ=UTC\n0 0 29 2 * true hunter2 a\n# hunter2\n0 0 29 2 * true hunter2 b\n")
 	clitest.Start(t, nil, "schedule", "run", "--crontab", crontab, "--redis", server.URL())
-	reads, _ := documentedRights(t)
+	reads, _ := documentedPermissions(t)
 	url := clitest.CreateUser(t, server, reads...)
 
 	var status string
@@ -48,15 +51,15 @@ func TestCrontabJobsShowTheirLines(t *testing.T) {
 		status = clitest.Run(t, "status", "--redis", url).Stdout
 		return strings.Contains(status, " app.crontab:2\n") && strings.Contains(status, " app.crontab:4\n")
 	})
-	wantHidden(t, "status", status, "hunter2")
+	assertHidden(t, "status", status, "hunter2")
 
 	ls := clitest.Run(t, "schedule", "ls", "--crontab", crontab, "--redis", server.URL())
 	ls.Assert(t, cli.ExitOK, " SOURCE\n", "")
 	ls.Assert(t, cli.ExitOK, " app.crontab:4\n", "")
-	wantHidden(t, "schedule ls", ls.Stdout, "hunter2")
+	assertHidden(t, "schedule ls", ls.Stdout, "hunter2")
 
 	body := clitest.Serve(t, url).WaitForResponse("/", http.StatusOK, "<small>app.crontab:4</small>")
-	wantHidden(t, "the dashboard", body, "hunter2")
+	assertHidden(t, "the dashboard", body, "hunter2")
 }
 
 func TestChecksOmitConnectionDetails(t *testing.T) {
@@ -70,14 +73,14 @@ func TestChecksOmitConnectionDetails(t *testing.T) {
 	secrets := []string{"billing", "hunter2", "--redis", env.Server.Addr()}
 
 	page := clitest.Serve(t, url, "--redis-password-file", passwordFile)
-	args := append([]string{"flush", "run", "-f", env.File, "--redis", url, "--redis-password-file", passwordFile}, clitest.WithMetrics...)
-	process := clitest.Start(t, nil, args...)
+	args := []string{"flush", "run", "-f", env.File, "--redis", url, "--redis-password-file", passwordFile}
+	process := clitest.Start(t, nil, append(args, clitest.WithMetrics...)...)
 	const remedy = "lockkeeper flush parked"
 	for _, path := range []string{"/check/", "/check/flush/players"} {
-		wantHidden(t, "serve's "+path, page.WaitForResponse(path, http.StatusServiceUnavailable, remedy), secrets...)
+		assertHidden(t, "serve's "+path, page.WaitForResponse(path, http.StatusServiceUnavailable, remedy), secrets...)
 		redistest.WaitFor(t, "the metrics port suggests a command", func() bool {
 			_, body := process.Get(path)
-			wantHidden(t, "the metrics port's "+path, body, secrets...)
+			assertHidden(t, "the metrics port's "+path, body, secrets...)
 			return strings.Contains(body, remedy)
 		})
 	}
@@ -86,6 +89,7 @@ func TestChecksOmitConnectionDetails(t *testing.T) {
 	env.Server.Kill()
 	page = clitest.Serve(t, url, "--redis-password-file", passwordFile)
 	for _, path := range []string{"/readyz", "/check/"} {
-		wantHidden(t, path+" during an outage", page.WaitForResponse(path, http.StatusServiceUnavailable, "NO ANSWER"), secrets...)
+		body := page.WaitForResponse(path, http.StatusServiceUnavailable, "NO ANSWER")
+		assertHidden(t, path+" during an outage", body, secrets...)
 	}
 }

@@ -9,49 +9,55 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 )
 
-// TestEntriesAreShown: without the file, the page, the checks and the metrics know of counters and queues.
-func TestEntriesAreShown(t *testing.T) {
+// This covers the dashboard, the health checks and the metrics.
+func TestCountersAndQueuesAreShownWithoutConfigFile(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	env.Server.Do(t, "RPUSH", "log", "<b>no JSON</b>")
 	env.Server.Do(t, "HSET", "views", "post_1", "1", "total", "1")
 	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("key parked")
-	p := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
-	p.WaitForResponse("/flush/players", http.StatusOK, "entries don't match the mapping<small>")
+
+	page := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
+	page.WaitForResponse("/flush/players", http.StatusOK, "entries don't match the mapping<small>")
+
 	env.SimulateRestore()
 	env.Server.Do(t, "RPUSH", "log", "1", "2", "3")
 
-	p.AssertAction(http.StatusConflict, "flush resume --accept-restored", "flush/players/resume", nil)
-	p.WaitForResponse("/", http.StatusOK, "flush resume --accept-restored")
-	p.WaitForResponse("/check/", http.StatusServiceUnavailable, "RESTORED")
-	p.WaitForResponse("/check/flush/players", http.StatusServiceUnavailable, "RESTORED")
-	p.WaitForResponse("/flush/players", http.StatusOK, "<pre>&lt;b&gt;no JSON&lt;/b&gt;</pre>")
-	p.WaitForResponse("/flush/players", http.StatusOK, `events</th><td data-label="Entries">at least 3<`)
+	page.AssertAction(http.StatusConflict, "flush resume --accept-restored", "flush/players/resume", nil)
+	page.WaitForResponse("/", http.StatusOK, "flush resume --accept-restored")
+	page.WaitForResponse("/check/", http.StatusServiceUnavailable, "RESTORED")
+	page.WaitForResponse("/check/flush/players", http.StatusServiceUnavailable, "RESTORED")
+	page.WaitForResponse("/flush/players", http.StatusOK, "<pre>&lt;b&gt;no JSON&lt;/b&gt;</pre>")
+	page.WaitForResponse("/flush/players", http.StatusOK, `events</th><td data-label="Entries">at least 3<`)
 	for _, line := range []string{
 		`restored{name="players"} 1`, `backlog_entries{name="players",table="events"} 3`,
 		`ignored_entries{name="players",table="post:1"} 1`, `nothing_fits{name="players",table="post:1"} 0`,
 	} {
-		p.WaitForResponse("/metrics", http.StatusOK, "lockkeeper_flush_"+line)
+		page.WaitForResponse("/metrics", http.StatusOK, "lockkeeper_flush_"+line)
 	}
+
 	worker.Stop()
-	p.WaitForResponse("/", http.StatusOK, `"Oldest change">unknown<`)
+	page.WaitForResponse("/", http.StatusOK, `"Oldest change">unknown<`)
 	clitest.Run(t, "status", "--redis", env.Server.URL()).Assert(t, cli.ExitOK, "backlog unknown", "")
 }
 
 func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	t.Parallel()
-	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
+	const orders = "  - {keys: orders, source: list, each: {value: json}, take: true, " +
+		"table: orders, create: true, key: {id: int64}, columns: {step: int64}}"
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(orders)
 	env.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
 	env.Server.Do(t, "HSET", "views", "post_2", "1")
 	clitest.Start(t, nil, env.Args("run")...).WaitForLog("key parked")
-	p := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
-	p.WaitForResponse("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
-	p.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
+
+	page := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
+	page.WaitForResponse("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
+	page.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
 
 	const warning = "1 parked entry may overwrite newer values"
 	env.Server.Do(t, "RPUSH", "orders", `{"id":1,"step":"x"}`)
-	p.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
-	p.WaitForResponse("/api/v1/flush/players/retry", http.StatusOK, warning)
-	p.AssertAction(http.StatusOK, warning, "flush/players/retry", nil)
+	page.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
+	page.WaitForResponse("/api/v1/flush/players/retry", http.StatusOK, warning)
+	page.AssertAction(http.StatusOK, warning, "flush/players/retry", nil)
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
@@ -15,8 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// Programs follow the output of a run and stop it. Users who may only look see the output only with --output-for-all.
-func TestOutputAndStop(t *testing.T) {
+// Read-only users see the output only with --output-for-all.
+func TestAPIStreamsOutputAndStopsRun(t *testing.T) {
 	t.Parallel()
 	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	file := clitest.WriteFile(t, "daily.yaml", `schedule: daily
@@ -28,6 +29,7 @@ jobs:
 	const output = "/api/v1/" + job + "output"
 	server := clitest.Serve(t, env.Server.URL(), "--users", env.Users)
 	page := server.As(ann)
+
 	page.WaitForResponse("/check/schedule/daily/sync", http.StatusOK, "OK")
 	page.WaitForResponse(output, http.StatusNotFound, "has not run yet")
 	page.AssertAction(http.StatusConflict, "is not running", job+"stop", nil)
@@ -42,6 +44,7 @@ jobs:
 	require.NoError(t, err)
 	require.Equal(t, out.Text, "<b>secret\x1b[0m\n")
 	require.Equal(t, out.Next, len(out.Text))
+
 	page.WaitForResponse(output+"?offset=3", http.StatusOK, `"text":"secret`)
 	page.WaitForResponse(output+"?offset=-1", http.StatusBadRequest, "must be a byte offset")
 	page.WaitForResponse(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
@@ -51,29 +54,37 @@ jobs:
 
 	server.As(bob).WaitForResponse(output, http.StatusForbidden, "--output-for-all")
 	body := server.As(bob).WaitForResponse(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role")
-	assert.NotContains(t, body, "&gt;secret", "bob sees the output")
-	clitest.Serve(t, env.Server.URL(), "--users", env.Users, "--output-for-all").As(bob).WaitForResponse(output, http.StatusOK, "<b>secret")
-	reads, _ := documentedRights(t)
+	assert.NotContains(t, body, "&gt;secret", "a read-only user must not see the output")
+	clitest.Serve(t, env.Server.URL(), "--users", env.Users, "--output-for-all").As(bob).
+		WaitForResponse(output, http.StatusOK, "<b>secret")
+	reads, _ := documentedPermissions(t)
 	clitest.Serve(t, clitest.CreateUser(t, env.Server, reads...)).WaitForResponse(output, http.StatusOK, "<b>secret")
 
 	server.As(bob).AssertAction(http.StatusForbidden, "bob has read-only access", job+"stop", nil)
 	page.AssertAction(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
-	page.AssertAction(http.StatusOK, "was asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
+	form := url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}}
+	page.AssertAction(http.StatusOK, "was asked to stop", job+"stop", form)
 	page.WaitForResponse(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
 }
 
-// The pages show a run whose machine has died as lost, without a duration.
-func TestLostRunOnThePages(t *testing.T) {
+func TestRunOfDeadSchedulerIsShownAsLostWithoutDuration(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	file := clitest.WriteFile(t, "daily.yaml", "schedule: daily\njobs:\n  - {name: sync, every: 24h, shell: 'echo begun; exec sleep 1000'}\n")
-	machine := clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
+	file := clitest.WriteFile(t, "daily.yaml", `schedule: daily
+jobs:
+  - {name: sync, every: 24h, shell: 'echo begun; exec sleep 1000'}
+`)
+	scheduler := clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	page := clitest.Serve(t, server.URL())
 	page.WaitForResponse("/check/schedule/daily/sync", http.StatusOK, "OK")
-	clitest.Run(t, "schedule", "trigger", "-f", file, "sync", "--redis", server.URL()).Assert(t, 0, "", "")
+	clitest.Run(t, "schedule", "trigger", "-f", file, "sync", "--redis", server.URL()).Assert(t, cli.ExitOK, "", "")
 	page.WaitForResponse("/schedules/daily/sync", http.StatusOK, "<pre>begun")
-	_ = machine.Cmd.Process.Kill()
-	redistest.WaitFor(t, "the lock is gone", func() bool { return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0) })
+
+	_ = scheduler.Cmd.Process.Kill()
+	redistest.WaitFor(t, "the lock is gone", func() bool {
+		return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0)
+	})
+
 	page.WaitForResponse("/", http.StatusOK, "lost<small>started ")
 	page.WaitForResponse("/schedules/daily/sync", http.StatusOK, `<td data-label="Duration">unknown</td>`)
 }

@@ -14,9 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
-	"golang.org/x/crypto/bcrypt"
 )
 
 func init() { hashCost = bcrypt.MinCost } // the race detector makes hashes slow
@@ -35,47 +36,61 @@ func write(t *testing.T, path, text string) {
 
 const token = "a-token-of-24-characters"
 
-// The error about a wrong line has its place and the remedy, and not its secret.
-func TestRead(t *testing.T) {
+func TestReadReportsPositionAndFixWithoutSecret(t *testing.T) {
 	hash := hashOf(t, "x")
 	path := filepath.Join(t.TempDir(), "users.txt")
-	for text, want := range map[string]string{
-		"# people\n\nann " + hash + " act\r\n\tbob\t" + token + "  look": "",
-		"ann:" + hash + " look": "", // as htpasswd writes it
-		"ann:" + hash:           ":1:1: missing role for ann; append a space and look or act to the line",
-		"ann look":              ":1:1: expected a name, a hash or token, and a role (look or act); generate an entry with: lockkeeper serve user ann",
-		"\nann secret look":     ":2:1: the second field for ann must be a bcrypt hash or a token of at least 24 characters",
-		"ann $apr1$secretsecretsecretsecret look":                  ":1:1: unsupported password hash for ann",
-		"ann " + hash + " admin":                                   ":1:1: expected a name",
-		"ann " + strings.Replace(hash, "$04$", "$20$", 1) + " act": ":1:1: the hash for ann has bcrypt cost 20",
-		"a/b " + token + " look":                                   ":1:1: invalid user name: use only letters",
-		"ann " + hash + " act\nann " + token + " look":             ":2:1: duplicate user ann",
-		"# nobody": " has no users; add one with: lockkeeper serve user NAME >> ",
-		"ann \xff": ":1:5: invalid UTF-8 byte 0xFF",
+	costlyHash := strings.Replace(hash, "$04$", "$20$", 1)
+	for _, tt := range []struct{ name, text, wantErr string }{
+		{name: "comments and whitespace", text: "# people\n\nann " + hash + " act\r\n\tbob\t" + token + "  look"},
+		{name: "htpasswd format", text: "ann:" + hash + " look"},
+		{name: "no role", text: "ann:" + hash,
+			wantErr: ":1:1: missing role for ann; append a space and look or act to the line"},
+		{name: "no hash", text: "ann look", wantErr: ":1:1: expected a name, a hash or token, and a role (look or act); " +
+			"generate an entry with: lockkeeper serve user ann"},
+		{name: "short token", text: "\nann secret look",
+			wantErr: ":2:1: the second field for ann must be a bcrypt hash or a token of at least 24 characters"},
+		{name: "MD5", text: "ann $apr1$secretsecretsecretsecret look", wantErr: ":1:1: unsupported password hash for ann"},
+		{name: "unknown role", text: "ann " + hash + " admin", wantErr: ":1:1: expected a name"},
+		{name: "high cost", text: "ann " + costlyHash + " act", wantErr: ":1:1: the hash for ann has bcrypt cost 20"},
+		{name: "invalid name", text: "a/b " + token + " look", wantErr: ":1:1: invalid user name: use only letters"},
+		{name: "duplicate", text: "ann " + hash + " act\nann " + token + " look", wantErr: ":2:1: duplicate user ann"},
+		{name: "no users", text: "# nobody", wantErr: " has no users; add one with: lockkeeper serve user NAME >> "},
+		{name: "invalid UTF-8", text: "ann \xff", wantErr: ":1:5: invalid UTF-8 byte 0xFF"},
 	} {
-		write(t, path, text)
-		_, err := read(path)
-		switch {
-		case want == "" && err != nil, want != "" && (err == nil || !strings.HasPrefix(err.Error(), path+want)):
-			t.Errorf("%q: %v, want %q", text, err, want)
-		case err != nil && strings.Contains(err.Error(), "secret"):
-			t.Errorf("%q: the secret is in the error: %v", text, err)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			write(t, path, tt.text)
+
+			_, err := read(path)
+
+			if tt.wantErr == "" {
+				assert.NoError(t, err)
+				return
+			}
+			require.Error(t, err)
+			if want := path + tt.wantErr; !strings.HasPrefix(err.Error(), want) {
+				t.Errorf("got %q, want the prefix %q", err, want)
+			}
+			assert.NotContains(t, err.Error(), "secret")
+		})
 	}
 }
 
-// No hash counts as a token, and the tokens that people make still do. The formats:
+// Sources for the hash formats:
 // https://httpd.apache.org/docs/2.4/misc/password_encryptions.html and
 // https://nginx.org/en/docs/http/ngx_http_auth_basic_module.html#auth_basic_user_file
-func TestHashIsNoToken(t *testing.T) {
+func TestUnsupportedHashIsNotAcceptedAsToken(t *testing.T) {
 	long := strings.Repeat("0a", 16)
 	for _, hash := range []string{
-		"{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", "{SSHA}" + long, "{sha256}" + long, "{PLAIN}" + long, "{PBKDF2-SHA256}" + long, "{CRYPT}" + hashOf(t, "x"),
-		"{SSHA512}" + long, "{SMD5}" + long, "{SHA512-CRYPT}$6$salt$" + long, "{SHA256.HEX}" + long, "{ARGON2}$argon2id$v=19$" + long, "!{SSHA}" + long,
+		"{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", "{SSHA}" + long, "{sha256}" + long,
+		"{PLAIN}" + long, "{PBKDF2-SHA256}" + long, "{CRYPT}" + hashOf(t, "x"),
+		"{SSHA512}" + long, "{SMD5}" + long, "{SHA512-CRYPT}$6$salt$" + long,
+		"{SHA256.HEX}" + long, "{ARGON2}$argon2id$v=19$" + long, "!{SSHA}" + long,
 		"{bcrypt}" + hashOf(t, "x"), "{noop}" + long, "{SHA-256}{salt}" + long, "{pbkdf2@SpringSecurity_v5_8}" + long,
-		"$apr1$salt$" + long, "$1$salt$" + long, "$5$salt$" + long, "$6$rounds=5000$salt$" + long, "$y$j9T$salt$" + long, "!$6$salt$" + long,
+		"$apr1$salt$" + long, "$1$salt$" + long, "$5$salt$" + long,
+		"$6$rounds=5000$salt$" + long, "$y$j9T$salt$" + long, "!$6$salt$" + long,
 		"$argon2id$v=19$m=65536,t=2,p=1$salt$" + long, "!" + hashOf(t, "x"), hashOf(t, "x")[:40], "abJnggxhB/yWI",
-		"pbkdf2_sha256$1000$salt$" + long, "argon2$argon2id$v=19$m=102400,t=2,p=8$salt$" + long, "bcrypt_sha256$" + hashOf(t, "x"), "md5$$" + long,
+		"pbkdf2_sha256$1000$salt$" + long, "argon2$argon2id$v=19$m=102400,t=2,p=8$salt$" + long,
+		"bcrypt_sha256$" + hashOf(t, "x"), "md5$$" + long,
 		"scrypt:32768:8:1$salt$" + long, "pbkdf2:sha256:600000$salt$" + long, "sha256$salt$" + long + long,
 		"sha1:67c9e60bb8b6:" + long + "0a0a0a0a", "argon2:$argon2id$v=19$m=10240,t=10,p=8$salt$" + long,
 		"ERubVpmG$jH1ExS8Urx8NTWVywwE0T/", "a$5x9BCHFuSnhStipjdFs8n0", "*" + long + "0A0A0A0A", // openssl passwd -aixmd5, and MySQL
@@ -86,87 +101,103 @@ func TestHashIsNoToken(t *testing.T) {
 			assert.NotContains(t, err.Error(), hash, line)
 		}
 	}
+
 	_, err := parse("ann:realm:" + long + " look")
-	assert.ErrorContains(t, err, "htdigest", "a line of htdigest")
+	assert.ErrorContains(t, err, "htdigest")
 }
 
-// The release e4841e22bb9a takes all these tokens.
+// Release e4841e22bb9a accepts all of these tokens.
 func TestTokenMayHaveAPrefix(t *testing.T) {
 	long := strings.Repeat("0a", 16)
-	tokens := []string{"5en6G6MezRroT3XKqkdPOmY/BfQ+aa==", "123e4567-e89b-12d3-a456-426614174000", "{123e4567-e89b-12d3-a456-426614174000}"}
+	const uuid = "123e4567-e89b-12d3-a456-426614174000"
+	tokens := []string{"5en6G6MezRroT3XKqkdPOmY/BfQ+aa==", uuid, "{" + uuid + "}"}
 	for _, prefix := range []string{
-		"", "a$b{c}d:e!", "shared-", "grafana:", "shared-monitor:", "shared$eu$", "sha256:", "md5-checker:", "scrypt:", "bcrypt$", "argon2-team:",
+		"", "a$b{c}d:e!", "shared-", "grafana:", "shared-monitor:", "shared$eu$",
+		"sha256:", "md5-checker:", "scrypt:", "bcrypt$", "argon2-team:",
 		"{prod}", "{shared}", "{sha-team}", "{crypto}", "!{prod}", "!$", "*$",
 	} {
 		tokens = append(tokens, prefix+long)
 	}
+
 	for _, token := range tokens {
 		u, err := parse("bot " + token + " look")
-		require.NoError(t, err)
+		require.NoError(t, err, token)
 		assert.Equal(t, u.secret, token)
 	}
 }
 
-// A digest without a prefix can't be told from a random token. It stays a token, and the log says so, without the secret.
-func TestTokenLikeADigest(t *testing.T) {
-	_, own, _ := NewLine("bot", false, true)
-	for secret, want := range map[string]string{
-		"5en6G6MezRroT3XKqkdPOmY/BfQ=": "SHA-1", strings.Repeat("0a", 16): "MD5", strings.Repeat("0a", 32): "SHA-256", "realm:" + strings.Repeat("0a", 16): "MD5",
-		token: "", own: "", hashOf(t, "x"): "",
+// A digest without a prefix is indistinguishable from a random token, so it is still accepted.
+func TestTokenThatResemblesDigestLogsWarning(t *testing.T) {
+	const mayAct, isToken = false, true
+	_, generated, _ := NewLine("bot", mayAct, isToken)
+	for _, tt := range []struct{ name, secret, resembles string }{
+		{name: "base64", secret: "5en6G6MezRroT3XKqkdPOmY/BfQ=", resembles: "SHA-1"},
+		{name: "32 hex digits", secret: strings.Repeat("0a", 16), resembles: "MD5"},
+		{name: "64 hex digits", secret: strings.Repeat("0a", 32), resembles: "SHA-256"},
+		{name: "with a realm", secret: "realm:" + strings.Repeat("0a", 16), resembles: "MD5"},
+		{name: "plain token", secret: token},
+		{name: "generated token", secret: generated},
+		{name: "bcrypt hash", secret: hashOf(t, "x")},
 	} {
-		var log bytes.Buffer
-		g := &Authenticator{File: filepath.Join(t.TempDir(), "users.txt"), Log: slog.New(slog.NewTextHandler(&log, nil))}
-		write(t, g.File, "bot "+secret+" look")
-		err := g.Open()
-		said := log.String()
-		if err != nil || strings.Contains(said, secret) || (want == "") != (said == "") || (want != "" && !strings.Contains(said, "user=bot resembles="+want)) {
-			t.Errorf("%s: %v, and the log has %q", secret, err, said)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			var log bytes.Buffer
+			auth := &Authenticator{File: filepath.Join(t.TempDir(), "users.txt"), Log: slog.New(slog.NewTextHandler(&log, nil))}
+			write(t, auth.File, "bot "+tt.secret+" look")
+
+			require.NoError(t, auth.Open())
+
+			assert.NotContains(t, log.String(), tt.secret)
+			if tt.resembles == "" {
+				assert.Equal(t, log.String(), "")
+			} else {
+				assert.Contains(t, log.String(), "user=bot resembles="+tt.resembles)
+			}
+		})
 	}
 }
 
-// parse reads the lines that NewLine makes.
-func TestNewLine(t *testing.T) {
+func TestNewLineRoundTripsThroughParse(t *testing.T) {
+	const mayAct, asToken = true, true
 	for _, isToken := range []bool{false, true} {
-		line, secret, err := NewLine("ann", true, isToken)
+		line, secret, err := NewLine("ann", mayAct, isToken)
 		require.NoError(t, err)
+
 		u, err := parse(line)
 		require.NoError(t, err, line)
 		assert.Equal(t, u.name, "ann", line)
 		assert.True(t, u.mayAct, line)
 		assert.NotEqual(t, u.hashed, isToken, line)
-		if !isToken && bcrypt.CompareHashAndPassword([]byte(u.secret), []byte(secret)) != nil {
-			t.Errorf("%q does not have the password", line)
+		if !isToken {
+			assert.NoError(t, bcrypt.CompareHashAndPassword([]byte(u.secret), []byte(secret)), line)
 		}
 	}
-	_, _, err := NewLine("a:b", false, false)
+
+	_, _, err := NewLine("a:b", !mayAct, !asToken)
 	assert.Error(t, err, "a name with a colon")
 }
 
-// A gated is a gate with a page behind it.
-type gated struct {
-	*Authenticator
-	t *testing.T
-}
+// A protectedPage is a page behind an Authenticator.
+type protectedPage struct{ *Authenticator }
 
-func newGated(t *testing.T, text string, g *Authenticator) gated {
+func newProtectedPage(t *testing.T, text string, auth *Authenticator) protectedPage {
 	t.Helper()
 	if text != "" {
-		g.File = filepath.Join(t.TempDir(), "users.txt")
-		write(t, g.File, text)
+		auth.File = filepath.Join(t.TempDir(), "users.txt")
+		write(t, auth.File, text)
 	}
-	g.Log = slog.New(slog.DiscardHandler)
-	require.NoError(t, g.Open())
-	return gated{g, t}
+	auth.Log = slog.New(slog.DiscardHandler)
+	require.NoError(t, auth.Open())
+	return protectedPage{auth}
 }
 
-// from sends a request from an address, and returns the answer.
-func (g gated) from(address string, change func(*http.Request)) *httptest.ResponseRecorder {
+// getFrom sends a request from an IP address and returns the response.
+func (p protectedPage) getFrom(address string, change func(*http.Request)) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
 	r.RemoteAddr = address + ":1234"
 	change(r)
 	w := httptest.NewRecorder()
-	g.Authenticate(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "page") })).ServeHTTP(w, r)
+	page := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "page") })
+	p.Authenticate(page).ServeHTTP(w, r)
 	return w
 }
 
@@ -178,95 +209,103 @@ func header(name string, values ...string) func(*http.Request) {
 	return func(r *http.Request) { r.Header[name] = values }
 }
 
-func TestAuthenticate(t *testing.T) {
+func TestAuthenticateAcceptsPasswordsTokensAndTrustedProxies(t *testing.T) {
 	users := "ann " + hashOf(t, "right") + " act\nbot " + token + " look\n"
 	proxy := &Authenticator{Header: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
-	both := newGated(t, users, proxy)
-	alone := newGated(t, "", &Authenticator{Header: proxy.Header, Proxies: proxy.Proxies})
+	both := newProtectedPage(t, users, proxy)
+	proxyOnly := newProtectedPage(t, "", &Authenticator{Header: proxy.Header, Proxies: proxy.Proxies})
+	forwarded := func(users ...string) func(*http.Request) { return header("X-Forwarded-User", users...) }
+	bearer := func(token string) func(*http.Request) { return header("Authorization", "Bearer "+token) }
+	const client, trusted = "192.0.2.1", "10.0.0.7"
+	const ok, unauthorized, forbidden = http.StatusOK, http.StatusUnauthorized, http.StatusForbidden
+
 	for _, tt := range []struct {
-		name    string
-		gate    gated
-		address string
-		change  func(*http.Request)
-		want    int
+		name, from string
+		page       protectedPage
+		login      func(*http.Request)
+		want       int
 	}{
-		{"nothing", both, "192.0.2.1", func(*http.Request) {}, 401},
-		{"a password", both, "192.0.2.1", basic("ann", "right"), 200},
-		{"the same again", both, "192.0.2.1", basic("ann", "right"), 200},
-		{"a wrong one after that", both, "192.0.2.1", basic("ann", "wrong"), 401},
-		{"a name that is not there", both, "192.0.2.1", basic("eve", "right"), 401},
-		{"no name", both, "192.0.2.1", basic("", ""), 401},
-		{"a token", both, "192.0.2.1", header("Authorization", "bearer "+token), 200},
-		{"a wrong token", both, "192.0.2.1", header("Authorization", "Bearer "+token+"x"), 401},
-		{"a hash is no token", both, "192.0.2.1", header("Authorization", "Bearer "+both.users["ann"].secret), 401},
-		{"a token as a password", both, "192.0.2.1", basic("bot", token), 200},
-		{"a user of the proxy", both, "10.0.0.7", header("X-Forwarded-User", "carl"), 200},
-		{"the same over IPv6", both, "[::ffff:10.0.0.7]", header("X-Forwarded-User", "carl"), 200},
-		{"the header from elsewhere", both, "10.0.1.7", header("X-Forwarded-User", "ann"), 401},
-		{"two such headers", both, "10.0.0.7", header("X-Forwarded-User", "carl", "ann"), 401},
-		{"an empty one", both, "10.0.0.7", header("X-Forwarded-User", ""), 401},
-		{"only the proxy lets in", alone, "10.0.0.7", header("X-Forwarded-User", "carl"), 200},
-		{"and this is not the proxy", alone, "192.0.2.1", basic("ann", "right"), 403},
+		{name: "no credentials", page: both, from: client, login: func(*http.Request) {}, want: unauthorized},
+		{name: "password", page: both, from: client, login: basic("ann", "right"), want: ok},
+		{name: "cached password", page: both, from: client, login: basic("ann", "right"), want: ok},
+		{name: "wrong password after login", page: both, from: client, login: basic("ann", "wrong"), want: unauthorized},
+		{name: "unknown user", page: both, from: client, login: basic("eve", "right"), want: unauthorized},
+		{name: "empty user", page: both, from: client, login: basic("", ""), want: unauthorized},
+		{name: "token", page: both, from: client, login: header("Authorization", "bearer "+token), want: ok},
+		{name: "wrong token", page: both, from: client, login: bearer(token + "x"), want: unauthorized},
+		{name: "hash as token", page: both, from: client, login: bearer(both.users["ann"].secret), want: unauthorized},
+		{name: "token as password", page: both, from: client, login: basic("bot", token), want: ok},
+		{name: "proxy", page: both, from: trusted, login: forwarded("carl"), want: ok},
+		{name: "proxy over IPv6", page: both, from: "[::ffff:10.0.0.7]", login: forwarded("carl"), want: ok},
+		{name: "untrusted proxy", page: both, from: "10.0.1.7", login: forwarded("ann"), want: unauthorized},
+		{name: "two proxy headers", page: both, from: trusted, login: forwarded("carl", "ann"), want: unauthorized},
+		{name: "empty proxy header", page: both, from: trusted, login: forwarded(""), want: unauthorized},
+		{name: "proxy without a file", page: proxyOnly, from: trusted, login: forwarded("carl"), want: ok},
+		{name: "password without a file", page: proxyOnly, from: client, login: basic("ann", "right"), want: forbidden},
 	} {
-		if w := tt.gate.from(tt.address, tt.change); w.Code != tt.want || w.Code == 401 && !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") {
-			t.Errorf("%s: %d %s, want %d", tt.name, w.Code, w.Body, tt.want)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			response := tt.page.getFrom(tt.from, tt.login)
+
+			assert.Equal(t, response.Code, tt.want, response.Body)
+			if tt.want == unauthorized {
+				challenge := response.Header().Get("WWW-Authenticate")
+				assert.True(t, strings.HasPrefix(challenge, "Basic "), "want a Basic challenge", challenge)
+			}
+		})
 	}
 }
 
-// After wrong passwords for a name from an address, only this name at this address has to wait, and not if the user
-// is logged in.
-func TestWrongPasswords(t *testing.T) {
+// A user who is already logged in isn't throttled.
+func TestWrongPasswordsAreThrottledPerUserAndAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGated(t, "ann "+hashOf(t, "right")+" act\nbob "+hashOf(t, "right")+" act\n", &Authenticator{})
-		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
-			t.Fatal(w.Code)
-		}
+		page := newProtectedPage(t, "ann "+hashOf(t, "right")+" act\nbob "+hashOf(t, "right")+" act\n", &Authenticator{})
+		require.Equal(t, page.getFrom("192.0.2.1", basic("ann", "right")).Code, http.StatusOK)
+
 		var codes []int
 		for range freeTries + 1 {
-			codes = append(codes, g.from("192.0.2.1", basic("ann", "wrong")).Code)
+			codes = append(codes, page.getFrom("192.0.2.1", basic("ann", "wrong")).Code)
 		}
-		assert.Equal(t, fmt.Sprint(codes), "[401 401 401 429]", codes)
-		for address, name := range map[string]string{"192.0.2.1": "bob", "192.0.2.2": "ann"} {
-			w := g.from(address, basic(name, "right"))
-			assert.Equal(t, w.Code, 200, name, address)
-		}
-		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
-			t.Errorf("logged in: %d", w.Code)
-		}
-		clear(g.logins)
-		w := g.from("192.0.2.1", basic("ann", "right"))
-		assert.Equal(t, w.Code, 429)
+		const unauthorized = http.StatusUnauthorized
+		assert.SliceEqual(t, codes, []int{unauthorized, unauthorized, unauthorized, http.StatusTooManyRequests})
+		assert.Equal(t, page.getFrom("192.0.2.1", basic("bob", "right")).Code, http.StatusOK, "another user")
+		assert.Equal(t, page.getFrom("192.0.2.2", basic("ann", "right")).Code, http.StatusOK, "another address")
+		assert.Equal(t, page.getFrom("192.0.2.1", basic("ann", "right")).Code, http.StatusOK, "already logged in")
+
+		clear(page.logins)
+		w := page.getFrom("192.0.2.1", basic("ann", "right"))
+		assert.Equal(t, w.Code, http.StatusTooManyRequests)
 		assert.Equal(t, w.Header().Get("Retry-After"), "1")
+
 		time.Sleep(time.Second)
-		w = g.from("192.0.2.1", basic("ann", "right"))
-		assert.Equal(t, w.Code, 200)
-		assert.Equal(t, g.failures["192.0.2.1 ann"], nil)
+		w = page.getFrom("192.0.2.1", basic("ann", "right"))
+		assert.Equal(t, w.Code, http.StatusOK)
+		assert.Equal(t, page.failures["192.0.2.1 ann"], nil)
 	})
 }
 
-// A changed file replaces the users within a second. If it has an error or is gone, they stay, and the log says so once.
-func TestChangedFile(t *testing.T) {
-	g := newGated(t, "ann "+hashOf(t, "old")+" act\n", &Authenticator{})
+// If the file is invalid or missing, the previous users stay in effect and the problem is logged once.
+func TestUsersFileIsReloadedWhenItChanges(t *testing.T) {
+	page := newProtectedPage(t, "ann "+hashOf(t, "old")+" act\n", &Authenticator{})
 	var log bytes.Buffer
-	g.Log = slog.New(slog.NewTextHandler(&log, nil))
+	page.Log = slog.New(slog.NewTextHandler(&log, nil))
 	login := func(password string) int {
-		g.checked = time.Time{}
-		return g.from("192.0.2.1", basic("ann", password)).Code
+		page.checked = time.Time{} // the file is otherwise checked at most once per second
+		return page.getFrom("192.0.2.1", basic("ann", password)).Code
 	}
-	assert.Equal(t, login("old"), 200)
-	write(t, g.File, "ann oops")
-	assert.Equal(t, login("old"), 200, "with an error in the file")
-	write(t, g.File, "ann "+hashOf(t, "new")+" act\n# longer\n")
-	if old, code := login("old"), login("new"); old != 401 || code != 200 {
-		t.Errorf("old password %d, new one %d", old, code)
-	}
+	assert.Equal(t, login("old"), http.StatusOK)
+
+	write(t, page.File, "ann oops")
+	assert.Equal(t, login("old"), http.StatusOK, "with an error in the file")
+
+	write(t, page.File, "ann "+hashOf(t, "new")+" act\n# longer\n")
+	assert.Equal(t, login("old"), http.StatusUnauthorized)
+	assert.Equal(t, login("new"), http.StatusOK)
+
 	log.Reset()
-	require.NoError(t, os.Remove(g.File))
-	if first, second := login("new"), login("new"); first != 200 || second != 200 {
-		t.Errorf("without the file: %d and %d", first, second)
+	require.NoError(t, os.Remove(page.File))
+	for range 2 {
+		assert.Equal(t, login("new"), http.StatusOK, "without the file")
 	}
-	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "users.txt: no such file") {
-		t.Errorf("the log about the missing file: %q", text)
-	}
+	assert.Equal(t, strings.Count(log.String(), "\n"), 1, &log)
+	assert.Contains(t, log.String(), "users.txt: no such file")
 }
