@@ -2,7 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,24 +12,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestHelpDoesNotShowTheEnvironment: a default in the help must not be a URL with its
-// password.
+// A flag's default value in the help must not reveal the password in a URL.
 func TestHelpDoesNotShowTheEnvironment(t *testing.T) {
 	t.Parallel()
-	env := []string{"LOCKKEEPER_REDIS=redis://:secret@" + clitest.ClosedAddr(), "LOCKKEEPER_REDIS_PASSWORD=secret"}
-	for _, args := range [][]string{{"--help"}, {"flush", "run", "--help"}, {"help"}, {"flush", "--redis", "redis://:secret@" + clitest.ClosedAddr()}} {
+	url := "redis://:secret@" + clitest.ClosedAddr()
+	env := []string{"LOCKKEEPER_REDIS=" + url, "LOCKKEEPER_REDIS_PASSWORD=secret"}
+
+	for _, args := range [][]string{{"--help"}, {"flush", "run", "--help"}, {"help"}, {"flush", "--redis", url}} {
 		r := clitest.RunWithEnv(t, env, args...)
 		assert.Equal(t, r.Code, cli.ExitOK, args)
 		assert.NotContains(t, r.Stdout+r.Stderr, "secret", args)
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestUsageErrorsAreOneLineWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	players, _ := clitest.PlayersFile(t)
 	empty := clitest.WriteFile(t, "empty", "\n")
+	check := []string{"flush", "check", "-f", players}
+	status := []string{"flush", "status", "-f", players}
+	stableNames := strings.NewReplacer(players, "players.yaml", empty, "empty")
+
 	for _, tt := range []struct {
 		args []string
 		env  []string
@@ -42,10 +50,14 @@ func TestUsage(t *testing.T) {
 		{args: []string{"wtach"}, want: `unknown command "wtach" for lockkeeper; did you mean watch?`},
 		{args: []string{"xyz"}, want: `unknown command "xyz" for lockkeeper; see lockkeeper --help`},
 		{args: []string{"flush", "rum"}, want: `unknown command "rum" for lockkeeper flush; did you mean run?`},
-		{args: []string{"flush", "chek", "-f", "x"}, want: `unknown command "chek" for lockkeeper flush; did you mean check?`},
-		{args: []string{"flush", "-f", "x"}, want: "lockkeeper flush needs a command before -f: check, drain, forget, load, migrate, now, "},
-		{args: []string{"flush", "parked", "-f", "x"}, want: "lockkeeper flush parked needs a command before -f: drop, ls, retry, show\n"},
-		{args: []string{"flush", "parked", "--file=x"}, want: "lockkeeper flush parked needs a command before --file: drop, ls, retry, show\n"},
+		{args: []string{"flush", "chek", "-f", "x"},
+			want: `unknown command "chek" for lockkeeper flush; did you mean check?`},
+		{args: []string{"flush", "-f", "x"},
+			want: "lockkeeper flush needs a command before -f: check, drain, forget, load, migrate, now, "},
+		{args: []string{"flush", "parked", "-f", "x"},
+			want: "lockkeeper flush parked needs a command before -f: drop, ls, retry, show\n"},
+		{args: []string{"flush", "parked", "--file=x"},
+			want: "lockkeeper flush parked needs a command before --file: drop, ls, retry, show\n"},
 		{args: []string{"--nonsense"}, want: "unknown flag: --nonsense"},
 		{args: []string{"flush", "run", "-x"}, want: "unknown shorthand flag: 'x' in -x; see lockkeeper flush run --help"},
 		{args: []string{"doctor", "--shedule"}, want: "unknown flag: --shedule; did you mean --schedule?"},
@@ -53,33 +65,40 @@ func TestUsage(t *testing.T) {
 		{args: []string{"doctor", "-json"}, want: "did you mean --json?"},
 		{args: []string{"flush", "run"}, want: "no flush config file specified; use lockkeeper flush run -f FILE"},
 		{args: []string{"flush", "status", "-f"}, want: "needs an argument"},
-		{args: []string{"flush", "check", "players.yaml"}, want: `lockkeeper flush check takes no arguments, but got "players.yaml"; specify the file with -f`},
+		{args: []string{"flush", "check", "players.yaml"},
+			want: `lockkeeper flush check takes no arguments, but got "players.yaml"; specify the file with -f`},
 		{args: []string{"help", "flsh"}, want: `unknown command "flsh" for lockkeeper; did you mean flush?`},
 		{args: []string{"help", "flush", "rum"}, want: `unknown command "rum" for lockkeeper flush; did you mean run?`},
 		{args: []string{"version", "x"}, want: "lockkeeper version takes no arguments"},
 		{args: []string{"flush", "check", "-f", "/nowhere/x.yaml"}, want: "-f /nowhere/x.yaml: no such file"},
-		{args: []string{"flush", "check", "-f", players, "--log-level", "loud"}, want: `invalid log level "loud": use debug, info, warn or error`},
-		{args: []string{"flush", "check", "-f", players, "--log-level", "info+2"}, want: "log level"},
-		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_LOG_LEVEL=loud"}, want: "log level"},
-		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_LOG_FORMAT=xml"}, want: `invalid log format "xml": use text or json`},
-		{args: []string{"flush", "status", "-f", players, "--redis-password-file", "/nowhere/pw"}, want: "--redis-password-file /nowhere/pw: no such file"},
-		{args: []string{"flush", "status", "-f", players, "--redis-password-file", empty}, want: "is empty"},
-		{args: []string{"flush", "status", "-f", players, "--prefix", strings.Repeat("x", 600)}, want: "at most 512"},
-		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_DATABASE=mysql://u:secret@h"}, want: "LOCKKEEPER_DATABASE: database URL: no database name"},
+		{args: append(check, "--log-level", "loud"), want: `invalid log level "loud": use debug, info, warn or error`},
+		{args: append(check, "--log-level", "info+2"), want: "log level"},
+		{args: check, env: []string{"LOCKKEEPER_LOG_LEVEL=loud"}, want: "log level"},
+		{args: check, env: []string{"LOCKKEEPER_LOG_FORMAT=xml"}, want: `invalid log format "xml": use text or json`},
+		{args: append(status, "--redis-password-file", "/nowhere/pw"),
+			want: "--redis-password-file /nowhere/pw: no such file"},
+		{args: append(status, "--redis-password-file", empty), want: "is empty"},
+		{args: append(status, "--prefix", strings.Repeat("x", 600)), want: "at most 512"},
+		{args: check, env: []string{"LOCKKEEPER_DATABASE=mysql://u:secret@h"},
+			want: "LOCKKEEPER_DATABASE: database URL: no database name"},
 		{args: []string{"flush", "run", "redis://u:secret@h"}, want: "takes no arguments, but got a URL"},
 		{args: []string{"redis://u:secret@h"}, want: "unknown command a URL"},
-		{args: []string{"flush", "status", "-f", players, "--redis-password", "secret"}, want: "unknown flag: --redis-password"},
+		{args: append(status, "--redis-password", "secret"), want: "unknown flag: --redis-password"},
 	} {
-		r := clitest.RunWithEnv(t, tt.env, tt.args...)
-		r.Assert(t, cli.ExitUsage, "", tt.want)
-		if r.Stdout != "" || !strings.HasPrefix(r.Stderr, "lockkeeper: ") || strings.Count(r.Stderr, "\n") != 1 {
-			t.Errorf("%q: not one line on standard error: %q, %q", tt.args, r.Stdout, r.Stderr)
-		}
-		assert.NotContains(t, r.Stderr, "secret", tt.args)
+		name := stableNames.Replace(strings.Join(slices.Concat(tt.env, tt.args), " "))
+		t.Run(fmt.Sprintf("%.80s", name), func(t *testing.T) {
+			r := clitest.RunWithEnv(t, tt.env, tt.args...)
+
+			r.Assert(t, cli.ExitUsage, "", tt.want)
+			assert.Equal(t, r.Stdout, "")
+			assert.True(t, strings.HasPrefix(r.Stderr, "lockkeeper: "), "the error must name the program", r.Stderr)
+			assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, r.Stderr)
+			assert.NotContains(t, r.Stderr, "secret")
+		})
 	}
 }
 
-func TestRefusedURLs(t *testing.T) {
+func TestInvalidRedisURLsAreRejectedWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	players, _ := clitest.PlayersFile(t)
 	for url, want := range map[string]string{
@@ -116,55 +135,65 @@ func TestRefusedURLs(t *testing.T) {
 		"redis://u:1/secret@127.0.0.1:6379/0":              "invalid Redis URL",
 		"rediss://u:secret@127.0.0.1:6379/0?db=x&secret=1": "invalid Redis URL",
 	} {
-		r := clitest.Run(t, "flush", "status", "-f", players, "--redis", url)
-		r.Assert(t, cli.ExitUsage, "", want)
-		assert.NotContains(t, r.Stderr, "secret", url)
-		if url == "" {
-			continue // an empty variable counts as none
-		}
-		fromEnv := clitest.RunWithEnv(t, []string{"LOCKKEEPER_REDIS=" + url}, "flush", "status", "-f", players)
-		assert.Equal(t, fromEnv, r, url)
+		t.Run(url, func(t *testing.T) {
+			fromFlag := clitest.Run(t, "flush", "status", "-f", players, "--redis", url)
+			fromFlag.Assert(t, cli.ExitUsage, "", want)
+			assert.NotContains(t, fromFlag.Stderr, "secret")
+
+			if url != "" { // an empty variable counts as unset
+				fromEnv := clitest.RunWithEnv(t, []string{"LOCKKEEPER_REDIS=" + url}, "flush", "status", "-f", players)
+				assert.Equal(t, fromEnv, fromFlag)
+			}
+		})
 	}
+
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://a", "--redis", "redis://b")
 	r.Assert(t, cli.ExitUsage, "", "multiple Redis servers")
 }
 
-// TestErrorsInJSON: who reads the log as JSON can read how it ended.
-func TestErrorsInJSON(t *testing.T) {
+func TestJSONLogReportsErrorAndExitCode(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	server.Do(t, "SET", "lockkeeper:held", "somebody", "PX", "600000")
 	bad := clitest.WriteFile(t, "bad.yaml", "job: x\nmappings:\n  - keys: x\n    tabel: y\n")
-	for args, want := range map[string]struct {
-		code int
-		says string
+
+	for _, tt := range []struct {
+		name, command, want string
+		code                int
 	}{
-		"run --max-hold 100ms x -- sleep 600": {cli.ExitLost, "the command was terminated"},
-		"run --wait 0 held -- true":           {cli.ExitTimeout, "is held by"},
-		"run x":                               {cli.ExitUsage, "missing command"},
-		"flush check -f " + bad:               {cli.ExitUsage, "unknown key"},
+		{name: "lost", command: "run --max-hold 100ms x -- sleep 600", code: cli.ExitLost, want: "the command was terminated"},
+		{name: "held", command: "run --wait 0 held -- true", code: cli.ExitTimeout, want: "is held by"},
+		{name: "usage", command: "run x", code: cli.ExitUsage, want: "missing command"},
+		{name: "invalid file", command: "flush check -f " + bad, code: cli.ExitUsage, want: "unknown key"},
 	} {
-		r := clitest.Run(t, append([]string{"--log-format", "json", "--redis", server.URL()}, strings.Fields(args)...)...)
-		r.Assert(t, want.code, "", want.says)
-		var last struct {
-			Level string
-			Code  int `json:"exit_code"`
-		}
-		if err := json.Unmarshal([]byte(r.Stderr), &last); err != nil || last.Level != "ERROR" || last.Code != want.code {
-			t.Errorf("%s: %v, %+v in\n%s", args, err, last, r.Stderr)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			r := clitest.Run(t, strings.Fields("--log-format json --redis "+server.URL()+" "+tt.command)...)
+
+			r.Assert(t, tt.code, "", tt.want)
+			var record struct {
+				Level string
+				Code  int `json:"exit_code"`
+			}
+			require.NoError(t, json.Unmarshal([]byte(r.Stderr), &record), r.Stderr)
+			assert.Equal(t, record.Level, "ERROR")
+			assert.Equal(t, record.Code, tt.code)
+		})
 	}
 }
 
-func TestUnreachable(t *testing.T) {
+func TestUnreachableRedisIsExplained(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
-	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@"+clitest.ClosedAddr()+"/3")
-	r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
+	addr := clitest.ClosedAddr()
+
+	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@"+addr+"/3")
+
+	r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+addr+"/3: dial tcp "+addr+
+		": connect: connection refused; check that Redis is running and that --redis is correct\n")
 	assert.NotContains(t, r.Stderr, "secret")
-	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1)
+	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, r.Stderr)
 	_, err := os.Stat(database)
-	assert.Error(t, err, "status has made the database")
+	assert.Error(t, err, "status must not create the database")
 
 	server := redistest.Start(t)
 	server.Pause()

@@ -13,13 +13,15 @@ import (
 func TestChecksAllowForIntervalUnlessMaxAgeIsGiven(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "interval: 1h\nttl: 1h\n")
-	env.File = clitest.WriteFile(t, "players.yaml", strings.Replace(clitest.ReadFile(t, env.File), "source: set,", "source: set, scan: {every: 2h},", 1))
+	withScan := strings.Replace(clitest.ReadFile(t, env.File), "source: set,", "source: set, scan: {every: 2h},", 1)
+	env.File = clitest.WriteFile(t, "players.yaml", withScan)
 	env.Migrate()
 	clitest.Start(t, nil, env.Args("run")...).WaitForLog("term began")
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	env.Flush("pause", "--reason", "maintenance").Assert(t, cli.ExitOK, "paused", "")
 	setLag := func(lag time.Duration) {
-		env.Server.Do(t, "ZADD", "lockkeeper:flush:{players}:dirty", fmt.Sprint(time.Now().Add(-lag).UnixMicro()), "player:1")
+		dirtySince := fmt.Sprint(time.Now().Add(-lag).UnixMicro())
+		env.Server.Do(t, "ZADD", "lockkeeper:flush:{players}:dirty", dirtySince, "player:1")
 	}
 	checkAll := []string{"status", "--check", "--redis", env.Server.URL()}
 

@@ -18,8 +18,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// tree returns all commands and topics that the help shows, but for help itself.
-func tree(t *testing.T) []*cobra.Command {
+// allCommands returns every command and topic that the help lists, except help itself.
+func allCommands(t *testing.T) []*cobra.Command {
 	t.Helper()
 	var all []*cobra.Command
 	var add func(c *cobra.Command)
@@ -32,66 +32,66 @@ func tree(t *testing.T) []*cobra.Command {
 		}
 	}
 	add(commands.Command())
+
 	require.GreaterOrEqual(t, len(all), 20)
 	return all
 }
 
-// Each command and topic has its help in testdata: go test -run TestHelp -update writes it.
+// Each command and topic has a golden file in testdata. To regenerate them, run go test -run TestHelp -update.
 func TestHelp(t *testing.T) {
 	t.Parallel()
+	const maxColumns = 110
 	var files []string
-	for _, c := range tree(t) {
+	for _, c := range allCommands(t) {
 		path := strings.Fields(c.CommandPath())[1:]
 		name := strings.Join(append([]string{"help"}, path...), "-") + ".txt"
 		files = append(files, filepath.Join("testdata", name))
+
 		r := clitest.Run(t, append(path, "--help")...)
 		r.Assert(t, cli.ExitOK, "\n", "")
 		clitest.AssertGolden(t, name, r.Stdout)
 		for line := range strings.Lines(r.Stdout) {
-			if n := len([]rune(strings.TrimSuffix(line, "\n"))); n > 110 {
-				t.Errorf("%s: a line of %d characters: %s", c.CommandPath(), n, line)
-			}
+			assert.LessOrEqual(t, len([]rune(strings.TrimSuffix(line, "\n"))), maxColumns, c.CommandPath(), line)
 		}
 	}
-	there, err := filepath.Glob("testdata/help*.txt")
+
+	goldenFiles, err := filepath.Glob("testdata/help*.txt")
 	require.NoError(t, err)
-	for _, file := range there {
-		if !slices.Contains(files, file) {
-			t.Errorf("%s is the help of no command: delete it", file)
-		}
+	for _, file := range goldenFiles {
+		assert.True(t, slices.Contains(files, file), file+" belongs to no command: delete it")
 	}
-	all, bare := clitest.Run(t, "--help"), clitest.Run(t)
-	assert.Equal(t, all, bare, "without a command")
+
+	assert.Equal(t, clitest.Run(t), clitest.Run(t, "--help"), "without a command")
 	clitest.Run(t, "help", "flush").Assert(t, cli.ExitOK, "players.yaml", "")
-	clitest.Run(t, "man", "--help").Assert(t, cli.ExitOK, "to a directory\n\nUsage:", "") // a hidden command has only its short text
+	// A hidden command has only a short description.
+	clitest.Run(t, "man", "--help").Assert(t, cli.ExitOK, "to a directory\n\nUsage:", "")
 }
 
-// The help of each command begins with its purpose, its usage, its commands and an example, and has nothing between them.
+// Each help page begins with the purpose, usage, subcommands and examples, with nothing in between.
 func TestHelpBeginsWithPurposeCommandsAndExample(t *testing.T) {
 	t.Parallel()
 	const maxPurposeLines = 4
-	for _, c := range tree(t) {
+	for _, c := range allCommands(t) {
 		if !c.Runnable() {
 			continue
 		}
+
 		name := c.CommandPath()
 		page := clitest.Run(t, append([]string{"help"}, strings.Fields(name)[1:]...)...).Stdout
+
 		purpose, rest, _ := strings.Cut(page, "\n\nUsage:\n")
-		if strings.Count(purpose, "\n") >= maxPurposeLines || strings.Contains(purpose, "\n\n") || !strings.HasSuffix(purpose, ".") {
-			t.Errorf("%s does not begin with a short paragraph and its usage:\n%s", name, purpose)
-		}
+		assert.Less(t, strings.Count(purpose, "\n"), maxPurposeLines, name, purpose)
+		assert.NotContains(t, purpose, "\n\n", name+": the purpose must be one paragraph")
+		assert.True(t, strings.HasSuffix(purpose, "."), name+": the purpose must end with a period", purpose)
+
 		lists, examples, _ := strings.Cut(rest, "\n\nExamples:\n")
-		if !strings.HasPrefix(examples, c.Example+"\n") {
-			t.Errorf("%s does not show its examples", name)
-		}
+		assert.True(t, strings.HasPrefix(examples, c.Example+"\n"), name+" must show its examples", examples)
 		for _, list := range strings.Split(lists, "\n\n")[1:] {
-			if !listOfCommands.MatchString(list) {
-				t.Errorf("%s has this before its examples:\n%s", name, list)
-			}
+			assert.True(t, listOfCommands.MatchString(list), name+": only subcommands may precede the examples", list)
 		}
 		for _, sub := range c.Commands() {
-			if !sub.Hidden && !strings.Contains(lists, "\n  "+sub.Name()+" ") {
-				t.Errorf("%s does not list %s before its examples", name, sub.Name())
+			if !sub.Hidden {
+				assert.Contains(t, lists, "\n  "+sub.Name()+" ", name)
 			}
 		}
 	}
@@ -99,16 +99,17 @@ func TestHelpBeginsWithPurposeCommandsAndExample(t *testing.T) {
 
 var listOfCommands = regexp.MustCompile(`^.+:(\n  [a-z-]+  +[A-Z].+)+$`)
 
-// A long reference is a topic. lockkeeper help shows it, and each page that names a topic names one that exists.
-func TestHelpTopics(t *testing.T) {
+// lockkeeper help shows each topic, and pages refer only to topics that exist.
+func TestLongReferencesAreHelpTopics(t *testing.T) {
 	t.Parallel()
 	const maxLines = 30
 	namedTopic := regexp.MustCompile(`lockkeeper\s+help\s+([a-z-]+)`)
-	for _, c := range tree(t) {
+
+	for _, c := range allCommands(t) {
 		if !c.Runnable() {
 			clitest.Run(t, "help", c.Name()).Assert(t, cli.ExitOK, c.Long, "")
-		} else if lines := strings.Count(c.Long, "\n") + 1; lines > maxLines {
-			t.Errorf("%s has %d lines of text: move its reference to a topic", c.CommandPath(), lines)
+		} else {
+			assert.LessOrEqual(t, strings.Count(c.Long, "\n")+1, maxLines, c.CommandPath()+": move the reference to a topic")
 		}
 		for _, match := range namedTopic.FindAllStringSubmatch(c.Long, -1) {
 			clitest.Run(t, "help", match[1]).Assert(t, cli.ExitOK, "\n", "")
@@ -116,68 +117,68 @@ func TestHelpTopics(t *testing.T) {
 	}
 }
 
-// Each command says in a line and at length what it does, and shows it.
-func TestEveryCommandIsExplained(t *testing.T) {
+func TestEveryCommandHasDescriptionsAndExample(t *testing.T) {
 	t.Parallel()
-	for _, c := range tree(t) {
-		name := c.CommandPath()
-		if c.Short == "" || strings.HasSuffix(c.Short, ".") || len(c.Short) > 80 {
-			t.Errorf("%s: its short text is %q", name, c.Short)
-		}
-		require.NotEqual(t, c.Long, "", name)
-		assert.NotEqual(t, c.Long, c.Short, name)
-		if c.Runnable() && !strings.Contains(c.Example, "  "+name) {
-			t.Errorf("%s has no example of itself", name)
-		}
-		c.LocalFlags().VisitAll(func(flag *pflag.Flag) {
-			if flag.Usage == "" {
-				t.Errorf("%s: --%s is not explained", name, flag.Name)
+	for _, c := range allCommands(t) {
+		t.Run(c.CommandPath(), func(t *testing.T) {
+			assert.NotEqual(t, c.Short, "")
+			assert.False(t, strings.HasSuffix(c.Short, "."), "a short description has no period", c.Short)
+			assert.LessOrEqual(t, len(c.Short), 80, c.Short)
+			assert.NotEqual(t, c.Long, "")
+			assert.NotEqual(t, c.Long, c.Short)
+			if c.Runnable() {
+				assert.Contains(t, c.Example, "  "+c.CommandPath())
 			}
+			c.LocalFlags().VisitAll(func(flag *pflag.Flag) { assert.NotEqual(t, flag.Usage, "", "--"+flag.Name) })
 		})
 	}
 }
 
-// What the examples show is understood: commands that are there, with their flags.
-func TestExamplesAreUnderstood(t *testing.T) {
+func TestExamplesUseExistingCommandsAndFlags(t *testing.T) {
 	t.Parallel()
-	for _, c := range tree(t) {
+	for _, c := range allCommands(t) {
 		for line := range strings.Lines(c.Example) {
 			checkCommandLine(t, c.CommandPath()+" --help", line)
 		}
 	}
+
 	for _, wrong := range []string{"flush rum", "flush run --nonsense", "flush run x", "nonsense --help", "completion"} {
-		assert.Error(t, understand(strings.Fields(wrong)), wrong)
+		assert.Error(t, parseArgs(strings.Fields(wrong)), wrong)
 	}
 }
 
-// checkCommandLine has the program's own parser read each call of lockkeeper in a line of a shell.
+// checkCommandLine parses each lockkeeper invocation in a shell line with the program's own parser.
 func checkCommandLine(t *testing.T, where, line string) (calls int) {
 	t.Helper()
+	precedesCommand := func(word string) bool {
+		return slices.Contains([]string{"|", "&&", "(", "sudo", "--"}, word) || strings.Contains(word, "=")
+	}
+	endsCommand := func(word string) bool { return slices.Contains([]string{"|", "&&", ")", ">", "#"}, word) }
+
 	words := shellWords(line)
 	for i, word := range words {
-		first := i == 0 || slices.Contains([]string{"|", "&&", "(", "sudo", "--"}, words[i-1]) || strings.Contains(words[i-1], "=")
-		if filepath.Base(word) != "lockkeeper" || !first {
+		isCommand := i == 0 || precedesCommand(words[i-1])
+		if filepath.Base(word) != "lockkeeper" || !isCommand {
 			continue
 		}
 		args := words[i+1:]
-		if end := slices.IndexFunc(args, func(s string) bool { return slices.Contains([]string{"|", "&&", ")", ">", "#"}, s) }); end >= 0 {
+		if end := slices.IndexFunc(args, endsCommand); end >= 0 {
 			args = args[:end]
 		}
 		calls++
-		if err := understand(args); err != nil {
-			t.Errorf("%s: %s: %v", where, strings.TrimSpace(line), err)
-		}
+		assert.NoError(t, parseArgs(args), where, strings.TrimSpace(line))
 	}
 	return calls
 }
 
-// understand parses a command line and runs nothing.
-func understand(args []string) error {
+// parseArgs validates a command line without running it.
+func parseArgs(args []string) error {
 	root := commands.Command()
 	c, rest, err := root.Find(args)
 	if err != nil {
 		return err
 	}
+
 	c.InitDefaultHelpFlag()
 	if err := c.ParseFlags(rest); err != nil {
 		return err
@@ -188,7 +189,7 @@ func understand(args []string) error {
 	return c.ValidateArgs(c.Flags().Args())
 }
 
-// shellWords splits a line as a shell does, as far as examples need it.
+// shellWords splits a line like a shell. It supports only the syntax that the examples use.
 func shellWords(line string) []string {
 	var words []string
 	var word strings.Builder
@@ -200,6 +201,7 @@ func shellWords(line string) []string {
 		word.Reset()
 		inWord = false
 	}
+
 	for _, r := range line {
 		switch {
 		case quote != 0 && r == quote:
@@ -222,74 +224,83 @@ func shellWords(line string) []string {
 	return words
 }
 
-// Each global flag can come from the environment, and the help lists its variable.
-func TestEnvironmentOfGlobalFlags(t *testing.T) {
+func TestGlobalFlagsHaveDocumentedEnvironmentVariables(t *testing.T) {
 	t.Parallel()
 	password := clitest.WriteFile(t, "password", "wrong")
 	for name, value := range map[string]string{
-		"redis": "http://x", "redis-password-file": password + "-not", "prefix": strings.Repeat("x", 600), "log-level": "loud", "log-format": "xml",
+		"redis":               "http://x",
+		"redis-password-file": password + "-not",
+		"prefix":              strings.Repeat("x", 600),
+		"log-level":           "loud",
+		"log-format":          "xml",
 	} {
 		players, _ := clitest.PlayersFile(t)
 		args := []string{"flush", "status", "-f", players}
+
 		byFlag := clitest.Run(t, append(args, "--"+name, value)...)
 		byFlag.Assert(t, cli.ExitUsage, "", "lockkeeper: ")
 		env := "LOCKKEEPER_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		got := clitest.RunCommand(t, clitest.Command(t, []string{env + "=" + value}, args...))
 		assert.Equal(t, got, byFlag, env)
 	}
+
 	root := commands.Command()
 	listed := clitest.Run(t, "help", "environment").Stdout
 	root.PersistentFlags().VisitAll(func(flag *pflag.Flag) {
-		if !strings.Contains(listed, "\n  "+cli.Variable(root, flag)+" ") {
-			t.Errorf("lockkeeper help environment does not list %s", cli.Variable(root, flag))
-		}
+		assert.Contains(t, listed, "\n  "+cli.Variable(root, flag)+" ")
 	})
 }
 
-// The flags of a command can come from the environment too, and the command line wins.
-func TestEnvironmentOfCommands(t *testing.T) {
+func TestCommandFlagsFallBackToEnvironment(t *testing.T) {
 	t.Parallel()
 	players, _ := clitest.PlayersFile(t)
-	env := []string{"LOCKKEEPER_FLUSH_CHECK_FILE=" + players, "LOCKKEEPER_RUN_TTL=1ms", "LOCKKEEPER_RUN_WAIT=soon", "LOCKKEEPER_VERSION_JSON=true"}
-	clitest.RunCommand(t, clitest.Command(t, env, "flush", "check")).Assert(t, cli.ExitOK, "player", "")
-	clitest.RunCommand(t, clitest.Command(t, env, "version")).Assert(t, cli.ExitOK, `"platform"`, "")
-	clitest.RunCommand(t, clitest.Command(t, env, "run", "x", "--", "true")).Assert(t, cli.ExitUsage, "", "LOCKKEEPER_RUN_WAIT: ")
-	clitest.RunCommand(t, clitest.Command(t, env, "run", "--wait", "1s", "x", "--", "true")).Assert(t, cli.ExitUsage, "", "1ms")
+	env := []string{
+		"LOCKKEEPER_FLUSH_CHECK_FILE=" + players, "LOCKKEEPER_VERSION_JSON=true",
+		"LOCKKEEPER_RUN_TTL=1ms", "LOCKKEEPER_RUN_WAIT=soon",
+	}
+	run := func(args ...string) clitest.Result { return clitest.RunCommand(t, clitest.Command(t, env, args...)) }
+
+	run("flush", "check").Assert(t, cli.ExitOK, "player", "")
+	run("version").Assert(t, cli.ExitOK, `"platform"`, "")
+	run("run", "x", "--", "true").Assert(t, cli.ExitUsage, "", "LOCKKEEPER_RUN_WAIT: ")
+	run("run", "--wait", "1s", "x", "--", "true").Assert(t, cli.ExitUsage, "", "1ms")
 }
 
-func TestVersion(t *testing.T) {
+func TestVersionPrintsOneLineOrJSON(t *testing.T) {
 	t.Parallel()
 	r := clitest.Run(t, "version")
 	r.Assert(t, cli.ExitOK, "lockkeeper ", "")
 	assert.Contains(t, r.Stdout, "go1.")
 	assert.Equal(t, strings.Count(r.Stdout, "\n"), 1)
+
 	clitest.Run(t, "version", "--json").Assert(t, cli.ExitOK, `"platform": "`, "")
 }
 
-func TestCompletion(t *testing.T) {
+func TestCompletionSupportsEachShell(t *testing.T) {
 	t.Parallel()
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		clitest.Run(t, "completion", shell).Assert(t, cli.ExitOK, "lockkeeper", "")
 	}
+
 	for _, args := range [][]string{{"completion"}, {"completion", "csh"}, {"completion", "bash", "zsh"}} {
 		clitest.Run(t, args...).Assert(t, cli.ExitUsage, "", "lockkeeper: specify a shell:")
 	}
+
 	clitest.Run(t, "__complete", "flush", "").Assert(t, cli.ExitOK, "status\t", "")
 	clitest.Run(t, "__complete", "flush", "run", "-f", "").Assert(t, cli.ExitOK, "yaml\n", "")
 	clitest.Run(t, "__complete", "completion", "").Assert(t, cli.ExitOK, "zsh\n", "")
 }
 
-// Each command has its page, which keeps the layout of the help.
-func TestManual(t *testing.T) {
+func TestManWritesPageForEachCommand(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "man1")
 	clitest.Run(t, "man", dir).Assert(t, cli.ExitOK, "", "")
-	for _, c := range tree(t) {
+
+	for _, c := range allCommands(t) {
 		text, err := os.ReadFile(filepath.Join(dir, strings.ReplaceAll(c.CommandPath(), " ", "-")+".1"))
 		assert.NoError(t, err)
-		if !bytes.HasPrefix(text, []byte(".TH ")) {
-			t.Errorf("%s: %q", c.CommandPath(), text)
-		}
+		assert.True(t, bytes.HasPrefix(text, []byte(".TH ")), c.CommandPath()+" must begin with .TH", string(text))
 	}
+
 	clitest.Run(t, "man").Assert(t, cli.ExitUsage, "", "specify an output directory:")
 }

@@ -33,7 +33,7 @@ func readPackaging(t *testing.T, name string) string {
 
 var ourVariable = regexp.MustCompile(`\bLOCKKEEPER_[A-Z_]+`)
 
-// checkVariables wants every variable of ours in a text to be one that the help lists, or that of a flag.
+// checkVariables checks that each LOCKKEEPER_ variable in text is listed in the help or belongs to a flag.
 func checkVariables(t *testing.T, where, text string) {
 	t.Helper()
 	root := commands.Command()
@@ -46,50 +46,48 @@ func checkVariables(t *testing.T, where, text string) {
 		}
 	}
 	walk(root)
+
 	for _, name := range ourVariable.FindAllString(text, -1) {
-		if !slices.Contains(known, name) {
-			t.Errorf("%s: the program does not know %s", where, name)
-		}
+		assert.True(t, slices.Contains(known, name), where+": unknown variable "+name)
 	}
 }
 
-func TestSystemdUnits(t *testing.T) {
+func TestSystemdUnitsAreValidAndDocumented(t *testing.T) {
 	t.Parallel()
 	install := readPackaging(t, "../docs/operations/install.md")
 	for _, command := range []string{"flush", "schedule"} {
 		name := "systemd/lockkeeper-" + command + "@.service"
 		checkUnit(t, name, command)
-		if !strings.Contains(install, name) {
-			t.Errorf("install.md does not name %s", name)
-		}
-		if strings.Contains(readPackaging(t, name), "\nType=exec\n") && !strings.Contains(install, "need systemd 240 ") {
-			t.Errorf("%s has Type=exec, and install.md does not ask for systemd 240, which introduced it", name)
+		assert.Contains(t, install, name)
+		if strings.Contains(readPackaging(t, name), "\nType=exec\n") {
+			assert.Contains(t, install, "need systemd 240 ", name+" uses Type=exec, which systemd 240 introduced")
 		}
 	}
-	// see systemd.service(5)
-	assert.Contains(t, readPackaging(t, "systemd/lockkeeper-schedule@.service"), "\nOOMPolicy=continue\n", "without OOMPolicy=continue, one command that runs out of memory stops all jobs")
+
+	// See systemd.service(5).
+	assert.Contains(t, readPackaging(t, "systemd/lockkeeper-schedule@.service"), "\nOOMPolicy=continue\n",
+		"without OOMPolicy=continue, one command that runs out of memory stops all jobs")
 }
 
-// checkUnit wants a unit to run a command in a way that the program understands. The tests of
-// packaging/dist have systemd read it.
+// checkUnit checks that a unit runs command with valid arguments. The tests in packaging/dist load it into systemd.
 func checkUnit(t *testing.T, name, command string) {
 	t.Helper()
 	text := readPackaging(t, name)
 	checkVariables(t, name, text)
-	if !strings.Contains(text, "\nAfter=redis.service redis-server.service") { // units stop in reverse order, see systemd.unit(5)
-		t.Errorf("%s may stop after a local Redis", name)
-	}
+	// Units stop in reverse order; see systemd.unit(5).
+	assert.Contains(t, text, "\nAfter=redis.service redis-server.service", name+" must stop before a local Redis")
+
 	calls := 0
 	for line := range strings.Lines(text) {
 		if call, ok := strings.CutPrefix(line, "ExecStart="); ok {
 			calls += checkCommandLine(t, name, call)
 		}
 	}
-	assert.Equal(t, calls, 1, name)
+	assert.Equal(t, calls, 1, "lockkeeper invocations in "+name)
 	assert.Contains(t, text, "=lockkeeper "+command+" run -f /etc/lockkeeper/%i.yaml", name)
 }
 
-// A manifest is as much of a Kubernetes object as is checked here.
+// A manifest holds the fields of a Kubernetes object that these tests check.
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
@@ -119,8 +117,8 @@ type manifest struct {
 	}
 }
 
-// manifests reads a file of Kubernetes objects. The keys of one must not come twice.
-func manifests(t *testing.T, name string) map[string]manifest {
+// readManifests returns the Kubernetes objects in a file by kind. It rejects duplicate YAML keys.
+func readManifests(t *testing.T, name string) map[string]manifest {
 	t.Helper()
 	all := make(map[string]manifest)
 	decoder := yaml.NewDecoder(strings.NewReader(readPackaging(t, name)))
@@ -131,6 +129,7 @@ func manifests(t *testing.T, name string) map[string]manifest {
 			return all
 		}
 		require.NoError(t, err, name)
+
 		text, err := json.Marshal(object)
 		require.NoError(t, err)
 		var m manifest
@@ -139,38 +138,43 @@ func manifests(t *testing.T, name string) map[string]manifest {
 	}
 }
 
-func TestKubernetesManifest(t *testing.T) {
+func TestKubernetesManifestsAreConsistent(t *testing.T) {
 	t.Parallel()
-	flush := checkManifest(t, "kubernetes/flush.yaml", 2)
-	_, err := config.Parse([]byte(flush["players.yaml"]), "players.yaml")
-	assert.NoError(t, err, "the file of the flush")
-	checkManifest(t, "kubernetes/schedule.yaml", 3) // packaging/dist runs its file
+	const flushReplicas, scheduleReplicas = 2, 3
+
+	files := checkManifest(t, "kubernetes/flush.yaml", flushReplicas)
+	_, err := config.Parse([]byte(files["players.yaml"]), "players.yaml")
+	assert.NoError(t, err)
+
+	checkManifest(t, "kubernetes/schedule.yaml", scheduleReplicas) // packaging/dist runs its config file
 }
 
 // checkManifest checks a Deployment, and returns the files of its ConfigMap.
 func checkManifest(t *testing.T, name string, replicas int) map[string]string {
 	t.Helper()
 	checkVariables(t, name, readPackaging(t, name))
-	all := manifests(t, name)
+	all := readManifests(t, name)
 	deployment := all["Deployment"]
 	require.Equal(t, deployment.Spec.Replicas, replicas, name)
 	require.Len(t, deployment.Spec.Template.Spec.Containers, 1, name)
-	if deployment.Spec.MinReadySeconds == 0 { // https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
-		t.Errorf("%s: without minReadySeconds, an update replaces all pods by ones that can't start", name)
-	}
+	// https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
+	assert.NotEqual(t, deployment.Spec.MinReadySeconds, 0, name, "an update could replace all pods with broken ones")
+
 	container := deployment.Spec.Template.Spec.Containers[0]
-	if err := understand(container.Args); err != nil || len(container.Args) == 0 {
-		t.Errorf("%s: %q: %v", name, container.Args, err)
-	}
+	assert.NotEqual(t, len(container.Args), 0, name)
+	assert.NoError(t, parseArgs(container.Args), name, container.Args)
+
 	probe := container.ReadinessProbe.HTTPGet
 	port := container.Ports[0]
-	if probe.Path != "/readyz" || probe.Port != port.Name || !strings.Contains(strings.Join(container.Args, " "), fmt.Sprint("--metrics :", port.ContainerPort)) {
-		t.Errorf("%s: the readiness probe does not reach the process: %+v", name, container)
-	}
+	assert.Equal(t, probe.Path, "/readyz", name)
+	assert.Equal(t, probe.Port, port.Name, name)
+	assert.Contains(t, strings.Join(container.Args, " "), fmt.Sprint("--metrics :", port.ContainerPort), name)
+
 	for _, env := range container.Env {
-		ref := env.ValueFrom.SecretKeyRef
-		if _, ok := all["Secret"].Strings[ref.Key]; ref.Name != "" && (!ok || ref.Name != all["Secret"].Metadata.Name) {
-			t.Errorf("%s: %s is from a secret that is not there: %+v", name, env.Name, ref)
+		if ref := env.ValueFrom.SecretKeyRef; ref.Name != "" {
+			assert.Equal(t, ref.Name, all["Secret"].Metadata.Name, name, env.Name)
+			_, hasKey := all["Secret"].Strings[ref.Key]
+			assert.True(t, hasKey, name+": the Secret must have the key "+ref.Key)
 		}
 	}
 	return all["ConfigMap"].Data

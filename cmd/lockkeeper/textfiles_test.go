@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,19 +23,19 @@ func encode(t *testing.T, e encoding.Encoding, text string) string {
 	return encoded
 }
 
-// savedAs returns a text as people and programs save it.
+// savedAs returns text in the encodings and line endings that editors produce.
 func savedAs(t *testing.T, text string) map[string]string {
 	t.Helper()
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
 	return map[string]string{
-		"with a mark":                  "\uFEFF" + text,
-		"by Notepad":                   "\uFEFF" + crlf,
-		"with CR":                      strings.ReplaceAll(text, "\n", "\r"),
-		"with Ctrl-Z":                  crlf + "\x1A",
-		"as UTF-16":                    encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), crlf),
-		"as big-endian UTF-16":         encode(t, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), text),
-		"as UTF-16 without a mark":     encode(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), text),
-		"as big-endian without a mark": encode(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), text),
+		"with a BOM":                  "\uFEFF" + text,
+		"by Notepad":                  "\uFEFF" + crlf,
+		"with CR":                     strings.ReplaceAll(text, "\n", "\r"),
+		"with Ctrl-Z":                 crlf + "\x1A",
+		"as UTF-16":                   encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), crlf),
+		"as big-endian UTF-16":        encode(t, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), text),
+		"as UTF-16 without a BOM":     encode(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), text),
+		"as big-endian without a BOM": encode(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), text),
 	}
 }
 
@@ -57,23 +55,21 @@ jobs:
       ./report
 `
 
-// However a file is saved, each command reads the same from it.
-func TestFilesAsTheyAreSaved(t *testing.T) {
+func TestFileEncodingDoesNotAffectResults(t *testing.T) {
 	server := redistest.Start(t, redistest.TLS(), redistest.Args("--requirepass", "geheim ß"))
 	folder := t.TempDir()
 	files := map[string]string{
 		"players.yaml": savedFlush, "nightly.yaml": savedSchedule, "password": "geheim ß\n",
-		"ca": clitest.ReadFile(t, setting(t, server, "tls-ca-cert-file")), "cert": clitest.ReadFile(t, setting(t, server, "tls-cert-file")),
-		"key": clitest.ReadFile(t, setting(t, server, "tls-key-file")),
+		"ca":   clitest.ReadFile(t, configGet(t, server, "tls-ca-cert-file")),
+		"cert": clitest.ReadFile(t, configGet(t, server, "tls-cert-file")),
+		"key":  clitest.ReadFile(t, configGet(t, server, "tls-key-file")),
 	}
 	server.Do(t, "CONFIG", "SET", "tls-auth-clients", "yes")
+
 	path := func(name string) string { return filepath.Join(folder, name) }
-	write := func(how string) {
+	write := func(convert func(text string) string) {
 		for name, text := range files {
-			if how != "" {
-				text = savedAs(t, text)[how]
-			}
-			require.NoError(t, os.WriteFile(path(name), []byte(text), 0o600))
+			overwrite(t, path(name), convert(text))
 		}
 	}
 	read := func() (results []clitest.Result) {
@@ -86,29 +82,38 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 			results = append(results, clitest.Run(t, args...))
 		}
 		fromInput := clitest.Command(t, nil, "flush", "check", "-f", "-")
-		fromInput.Stdin = bytes.NewReader([]byte(clitest.ReadFile(t, path("players.yaml"))))
+		fromInput.Stdin = strings.NewReader(clitest.ReadFile(t, path("players.yaml")))
 		return append(results, clitest.RunCommand(t, fromInput))
 	}
-	write("")
+
+	write(func(text string) string { return text })
 	want := read()
 	for _, r := range want {
 		r.Assert(t, cli.ExitOK, "", "")
 	}
-	for how := range savedAs(t, "") {
-		write(how)
+
+	for variant := range savedAs(t, "") {
+		write(func(text string) string { return savedAs(t, text)[variant] })
 		for i, r := range read() {
-			assert.Equal(t, r, want[i], how)
+			assert.Equal(t, r, want[i], variant)
 		}
 	}
 }
 
-func TestOtherEncodings(t *testing.T) {
-	for text, want := range map[string]string{
-		encode(t, charmap.Windows1252, savedSchedule):                             ":7:17: invalid UTF-8 byte 0xFC; save the file as UTF-8\n",
-		"schedule: nightly\r\njobs:\x00\r\n":                                      ":2:6: unexpected NUL byte; save the file as UTF-8\n",
-		encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a") + "b": ":1:1: invalid UTF-8 byte 0xFF",
+func TestUnsupportedEncodingIsRejectedWithPosition(t *testing.T) {
+	latin := encode(t, charmap.Windows1252, savedSchedule)
+	utf16 := encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a")
+	for _, tt := range []struct{ name, text, want string }{
+		{name: "Windows-1252", text: latin, want: ":7:17: invalid UTF-8 byte 0xFC; save the file as UTF-8\n"},
+		{name: "NUL", text: "schedule: nightly\r\njobs:\x00\r\n", want: ":2:6: unexpected NUL byte; save the file as UTF-8\n"},
+		{name: "truncated UTF-16", text: utf16 + "b", want: ":1:1: invalid UTF-8 byte 0xFF"},
 	} {
-		file := clitest.WriteFile(t, "nightly.yaml", text)
-		clitest.Run(t, "schedule", "check", "-f", file).Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+file+want)
+		t.Run(tt.name, func(t *testing.T) {
+			file := clitest.WriteFile(t, "nightly.yaml", tt.text)
+
+			r := clitest.Run(t, "schedule", "check", "-f", file)
+
+			r.Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+file+tt.want)
+		})
 	}
 }

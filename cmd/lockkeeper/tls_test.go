@@ -8,21 +8,26 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// TestCertificates: each file that TLS may need can be named, and what is missing is told.
-func TestCertificates(t *testing.T) {
+func TestTLSErrorsNameTheMissingFlag(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.TLS())
-	ca, cert, key := setting(t, server, "tls-ca-cert-file"), setting(t, server, "tls-cert-file"), setting(t, server, "tls-key-file")
+	ca := configGet(t, server, "tls-ca-cert-file")
+	cert := configGet(t, server, "tls-cert-file")
+	key := configGet(t, server, "tls-key-file")
 	ls := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"ls", "--redis", server.URL()}, more...)...)
 	}
+
 	ls().Assert(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
-	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").Assert(t, cli.ExitUnavailable, "", "specify that name with --redis-server-name")
-	clitest.Run(t, "ls", "--redis", server.URL()+"?skip_verify=true", "--redis-ca-file", ca).Assert(t, cli.ExitOK, "", "disables certificate verification")
+	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").
+		Assert(t, cli.ExitUnavailable, "", "specify that name with --redis-server-name")
+	clitest.Run(t, "ls", "--redis", server.URL()+"?skip_verify=true", "--redis-ca-file", ca).
+		Assert(t, cli.ExitOK, "", "disables certificate verification")
 	ls("--redis-ca-file", ca, "--redis-server-name", "localhost").Assert(t, cli.ExitOK, "", "")
 
 	server.Do(t, "CONFIG", "SET", "tls-auth-clients", "yes")
-	ls("--redis-ca-file", ca).Assert(t, cli.ExitUnavailable, "", "requires a client certificate: specify it with --redis-cert-file")
+	ls("--redis-ca-file", ca).
+		Assert(t, cli.ExitUnavailable, "", "requires a client certificate: specify it with --redis-cert-file")
 	ls("--redis-ca-file", ca, "--redis-cert-file", cert, "--redis-key-file", key).Assert(t, cli.ExitOK, "", "")
 
 	ls("--redis-ca-file", key).Assert(t, cli.ExitUsage, "", "contains no PEM certificate")

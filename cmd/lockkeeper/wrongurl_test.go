@@ -9,29 +9,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// TestWrongTopology: who names a node of a cluster as a single server, or the other way round, is told the
-// right URL.
-func TestWrongTopology(t *testing.T) {
+// The user passes a cluster node as a standalone server, or the other way around.
+func TestWrongTopologySuggestsCorrectURL(t *testing.T) {
 	t.Parallel()
-	node, alone := redistest.StartCluster(t, 2, 0)[0], redistest.Start(t)
+	node := redistest.StartCluster(t, 2, 0)[0]
+	standalone := redistest.Start(t)
+
 	for _, name := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
 		r := clitest.Run(t, "run", name, "--redis", node.URL(), "--", "true")
 		if r.Code == cli.ExitOK {
-			continue // this node has its slot
+			continue // this node owns the lock's slot
 		}
+
 		r.Assert(t, cli.ExitUnavailable, "", "; it is a Redis Cluster node: use --redis redis-cluster://"+node.Addr())
 		clitest.Run(t, "run", name, "--redis", clitest.ClusterURL(node), "--", "true").Assert(t, cli.ExitOK, "", "")
-		clitest.Run(t, "run", name, "--redis", "redis-cluster://"+alone.Addr(), "--", "true").
-			Assert(t, cli.ExitUnavailable, "", "; it is not a cluster: use --redis redis://"+alone.Addr())
-		alone.Kill()
-		clitest.Run(t, "ls", "--redis", "redis-cluster://"+alone.Addr()).Assert(t, cli.ExitUnavailable, "", "; none of the nodes in the URL responded\n")
+		clitest.Run(t, "run", name, "--redis", "redis-cluster://"+standalone.Addr(), "--", "true").
+			Assert(t, cli.ExitUnavailable, "", "; it is not a cluster: use --redis redis://"+standalone.Addr())
+
+		standalone.Kill()
+		clitest.Run(t, "ls", "--redis", "redis-cluster://"+standalone.Addr()).
+			Assert(t, cli.ExitUnavailable, "", "; none of the nodes in the URL responded\n")
 		return
 	}
-	t.Error("one node of two has the slots of all names")
+	t.Error("all locks hash to the first node, want at least one on the other")
 }
 
 // redis-cli -u accepts redis://PASSWORD@host, so users paste such URLs.
-func TestPasswordInPlaceOfUsername(t *testing.T) {
+func TestPasswordInPlaceOfUsernameIsExplainedAndHidden(t *testing.T) {
 	t.Parallel()
 	const password = "Invented7"
 	server := redistest.Start(t)
@@ -44,10 +48,11 @@ func TestPasswordInPlaceOfUsername(t *testing.T) {
 			for _, command := range []string{"ls", "doctor", "status"} {
 				r := clitest.RunWithEnv(t, env, command, "--redis", "redis://"+userinfo+address)
 				r.Assert(t, cli.ExitUnavailable, "", "use redis://:PASSWORD@")
-				assert.NotContains(t, r.Stdout+r.Stderr, password, command, r)
+				assert.NotContains(t, r.Stdout+r.Stderr, password, command)
 			}
 		}
 	}
+
 	clitest.Run(t, "ls", "--redis", "redis://:"+password+address).Assert(t, cli.ExitOK, "", "")
 }
 
@@ -56,6 +61,8 @@ func TestRelativeSQLitePathAfterThreeSlashes(t *testing.T) {
 	players, _ := clitest.PlayersFile(t)
 	env := []string{"LOCKKEEPER_DATABASE=sqlite:///./missing/app.db"}
 	const advice = "for a relative path, use sqlite:./missing/app.db"
+
 	clitest.RunWithEnv(t, env, "flush", "check", "-f", players).Assert(t, cli.ExitOK, "player", advice)
-	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", players).Assert(t, cli.ExitUnavailable, "", "can't create the file: sqlite:///./missing/app.db means")
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", players).
+		Assert(t, cli.ExitUnavailable, "", "can't create the file: sqlite:///./missing/app.db means")
 }
