@@ -1,6 +1,6 @@
 package lockkeepertest_test
 
-// This file has the code of docs/guides/library.md, docs/guides/moving.md and docs/reference/library.md, and runs it.
+// This file runs the code quoted in docs/guides/library.md, docs/guides/moving.md and docs/reference/library.md.
 
 import (
 	"context"
@@ -17,6 +17,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/schedule"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -179,13 +181,11 @@ func TestCleanUpStopsWhenTheLockIsLost(t *testing.T) {
 	})
 }
 
-// inMemory runs a test on fake time, with a client of a server in memory.
+// inMemory runs a test with a fake clock and a client of an in-memory server.
 func inMemory(t *testing.T, test func(t *testing.T, locks *lockkeeper.Client)) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer locks.Close(t.Context())
 		test(t, locks)
 	})
@@ -200,7 +200,9 @@ func TestGuidesReleaseAfterAPanic(t *testing.T) {
 					t.Errorf("%q is still held", state.Name)
 				}
 			}()
-			t.Errorf("returned %v", example(t.Context(), locks, func(context.Context) error { panic("a bug") }))
+
+			err := example(t.Context(), locks, func(context.Context) error { panic("a bug") })
+			t.Errorf("returned %v, want a panic", err)
 		})
 	}
 }
@@ -209,82 +211,86 @@ func TestMigratedWorkerStopsWhenItsLeaseIsLost(t *testing.T) {
 	inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), lockkeeper.DefaultTTL)
 		defer cancel()
+
 		err := consume(ctx, locks, func(context.Context) error {
 			locks.Conn().(*lockkeepertest.Memory).Flush()
 			time.Sleep(time.Second)
 			return nil
 		})
-		if !errors.Is(err, lockkeeper.ErrLost) {
-			t.Errorf("got %v, want ErrLost", err)
-		}
+
+		assert.ErrorIs(t, err, lockkeeper.ErrLost)
 	})
 }
 
-func TestGuideToTheKindsOfLocks(t *testing.T) {
+func TestGuideExamplesOfEachLockKindRun(t *testing.T) {
 	inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
-		ctx, done := t.Context(), ""
-		note := func(what string) work { return func(context.Context) error { done += what + " "; return nil } }
+		ctx := t.Context()
+		var done []string
+		note := func(what string) work {
+			return func(context.Context) error { done = append(done, what); return nil }
+		}
 		noteLease := func(ctx context.Context, lease *lockkeeper.Lease) error {
 			return note(fmt.Sprint(lease.Name(), "/", lease.IsReader()))(ctx)
 		}
+		noteSlot := func(ctx context.Context, slot int) error { return note(strconv.Itoa(slot))(ctx) }
+		nestedCleanUp := func(ctx context.Context) error { return cleanUp(ctx, locks, note("twice")) }
+		nestedExport := func(ctx context.Context, _ int) error { return exportOneOfFive(ctx, locks, noteSlot) }
 		var ticket string
-		err := errors.Join(
-			cleanUp(ctx, locks, func(ctx context.Context) error { return cleanUp(ctx, locks, note("twice")) }),
-			exportOneOfFive(ctx, locks, func(ctx context.Context, _ int) error {
-				return exportOneOfFive(ctx, locks, func(ctx context.Context, slot int) error { return note(strconv.Itoa(slot))(ctx) })
-			}),
-			searchAndRebuild(ctx, locks, noteLease, noteLease), transfer(ctx, locks, "7", "7", note("moved")), checkOut(ctx, locks, noteLease),
-			startExport(ctx, locks, func(ctx context.Context, text string) error { ticket = text; return ctx.Err() }), finishExport(ctx, locks, ticket, note("exported")),
-			addItem(ctx, locks), relay(ctx, locks, note("relayed")),
-		)
-		if want := "1 index/true index/false moved cart:7/false exported relayed "; done != want || err != nil {
-			t.Errorf("done: %q, %v; want %q", done, err, want)
-		}
-		if err := finishExport(ctx, locks, ticket, note("twice")); !errors.Is(err, lockkeeper.ErrLost) {
-			t.Errorf("a second delivery: %v", err)
-		}
+		enqueue := func(ctx context.Context, text string) error { ticket = text; return ctx.Err() }
+
+		assert.NoError(t, cleanUp(ctx, locks, nestedCleanUp))
+		assert.NoError(t, exportOneOfFive(ctx, locks, nestedExport))
+		assert.NoError(t, searchAndRebuild(ctx, locks, noteLease, noteLease))
+		assert.NoError(t, transfer(ctx, locks, "7", "7", note("moved")))
+		assert.NoError(t, checkOut(ctx, locks, noteLease))
+		assert.NoError(t, startExport(ctx, locks, enqueue))
+		assert.NoError(t, finishExport(ctx, locks, ticket, note("exported")))
+		assert.NoError(t, addItem(ctx, locks))
+		assert.NoError(t, relay(ctx, locks, note("relayed")))
+
+		assert.SliceEqual(t, done, []string{"1", "index/true", "index/false", "moved", "cart:7/false", "exported", "relayed"})
+		assert.ErrorIs(t, finishExport(ctx, locks, ticket, note("twice")), lockkeeper.ErrLost, "a second delivery")
 	})
 }
 
-func TestGuideToASchedule(t *testing.T) {
+func TestGuideScheduleRunsOnTime(t *testing.T) {
 	inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
 		time.Sleep(2*time.Hour + 29*time.Minute) // the fake clock begins at midnight
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
+
 		sent := ""
-		_ = runNightly(ctx, locks, func(_ context.Context, at time.Time) error { sent += at.UTC().Format(time.TimeOnly); return nil })
-		if sent != "02:30:00" {
-			t.Errorf("sent: %q", sent)
-		}
+		_ = runNightly(ctx, locks, func(_ context.Context, at time.Time) error {
+			sent += at.UTC().Format(time.TimeOnly)
+			return nil
+		})
+
+		assert.Equal(t, sent, "02:30:00")
 	})
 }
 
-func TestGuideToTheDatabase(t *testing.T) {
+func TestGuideExamplesWriteToDatabase(t *testing.T) {
 	inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
-		check := func(_ any, err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		db, err := sql.Open("sqlite", t.TempDir()+"/shop.db")
-		check(nil, err)
+		require.NoError(t, err)
 		defer db.Close()
-		check(db.ExecContext(ctx, `CREATE TABLE accounts (balance INTEGER); INSERT INTO accounts VALUES (200);
-			CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)`))
-		check(locks.Conn().Eval(ctx, "return redis.call('INCR', KEYS[1])", []string{"views:7"}, nil))
+		_, err = db.ExecContext(ctx, `CREATE TABLE accounts (balance INTEGER); INSERT INTO accounts VALUES (200);
+			CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)`)
+		require.NoError(t, err)
+		_, err = locks.Conn().Eval(ctx, "return redis.call('INCR', KEYS[1])", []string{"views:7"}, nil)
+		require.NoError(t, err)
 		fences, err := sqlfence.New(db, sqlfence.SQLite)
-		check(nil, err)
-		check(nil, errors.Join(fences.Migrate(ctx), addInterest(ctx, locks, fences)))
-		if err := flushViews(ctx, locks, db, sqlfence.SQLite); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, fences.Migrate(ctx))
+
+		require.NoError(t, addInterest(ctx, locks, fences))
+		require.ErrorIs(t, flushViews(ctx, locks, db, sqlfence.SQLite), context.DeadlineExceeded)
+
 		var balance, views int
-		check(nil, db.QueryRow("SELECT balance, views FROM accounts, articles").Scan(&balance, &views))
-		if balance != 202 || views != 1001 {
-			t.Errorf("the balance is %d, and there are %d views", balance, views)
-		}
+		require.NoError(t, db.QueryRow("SELECT balance, views FROM accounts, articles").Scan(&balance, &views))
+		assert.Equal(t, balance, 200+200/100)
+		assert.Equal(t, views, 1000+1)
 	})
 }

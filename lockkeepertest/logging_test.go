@@ -50,7 +50,7 @@ func TestProblemsAreLoggedByDefault(t *testing.T) {
 					continue
 				}
 				assert.Contains(t, output.String(), `msg="lease lost"`)
-				assert.Equal(t, strings.Count(output.String(), "a job has panicked"), 10)
+				assert.Equal(t, strings.Count(output.String(), "a job has panicked"), 10, "repeated warnings are rate-limited")
 				assert.NotContains(t, output.String(), "job=healthy")
 			}
 		})

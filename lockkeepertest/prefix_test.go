@@ -25,20 +25,26 @@ func TestFlushWarnsOfAnotherPrefix(t *testing.T) {
 	}}
 	sink, err := flush.NewSQL(db, sqlfence.SQLite, mappings)
 	require.NoError(t, err)
-	ended, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	for _, ofLock := range []string{"", "shop:", lockkeeper.NoPrefix} {
-		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{Prefix: ofLock})
+
+	for _, lockPrefix := range []string{"", "shop:", lockkeeper.NoPrefix} {
+		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{Prefix: lockPrefix})
 		require.NoError(t, err)
 		defer locks.Close(t.Context())
-		ofGuide := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix)
-		for ofFlush, warns := range map[string]bool{ofGuide: false, "": ofLock != "", "other:": true} {
+
+		recommended := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix)
+		for flushPrefix, wantWarning := range map[string]bool{recommended: false, "": lockPrefix != "", "other:": true} {
 			var log strings.Builder
-			engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Prefix: ofFlush, Mappings: mappings, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			logger := slog.New(slog.NewTextHandler(&log, nil))
+			cfg := flush.Config{Job: "views", Prefix: flushPrefix, Mappings: mappings, Logger: logger}
+			engine, err := flush.New(locks.Conn(), sink, cfg)
 			require.NoError(t, err)
-			_ = engine.Run(ended, locks)
-			if strings.Contains(log.String(), "flush.Config.Prefix") != warns {
-				t.Errorf("with %q for the lock and %q for the flush, the log is %q", ofLock, ofFlush, log.String())
+
+			_ = engine.Run(canceled, locks)
+
+			if got := strings.Contains(log.String(), "flush.Config.Prefix"); got != wantWarning {
+				t.Errorf("lock prefix %q, flush prefix %q: warned = %t, want %t\n%s", lockPrefix, flushPrefix, got, wantWarning, &log)
 			}
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// A terminal has the output of one run of the program.
+// A terminal collects the output of one run of the program.
 type terminal struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -27,7 +27,7 @@ func (o *terminal) shows(text string) bool {
 	return strings.Contains(o.text.String(), text)
 }
 
-// start runs the program. interrupt ends it as Ctrl-C does, and waits for its end.
+// start runs the program. interrupt stops it as Ctrl-C does, and waits for it to exit.
 func start(t *testing.T, addr string) (out *terminal, interrupt func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	out = new(terminal)
@@ -42,18 +42,22 @@ func start(t *testing.T, addr string) (out *terminal, interrupt func()) {
 	return out, interrupt
 }
 
-func TestStandbyOfTheExampleTakesOver(t *testing.T) {
+func TestStandbyTakesOver(t *testing.T) {
 	server := redistest.Start(t)
 	first, interrupt := start(t, server.Addr())
 	redistest.WaitFor(t, "the first process is elected", func() bool { return first.shows("elected, with fence ") })
+
 	second, _ := start(t, server.Addr())
-	redistest.WaitFor(t, "the first process works while the second stands by", func() bool { return first.shows("working") && second.shows("standing by") })
+	redistest.WaitFor(t, "the first process works while the second stands by", func() bool {
+		return first.shows("working") && second.shows("standing by")
+	})
 	if second.shows("elected") {
-		t.Error("both processes are elected")
+		t.Error("both processes are elected, want only the first")
 	}
+
 	interrupt()
 	if !first.shows("stopped: ") {
-		t.Error("the first process does not say that it has stopped")
+		t.Error("the first process did not report that it stopped")
 	}
 	redistest.WaitFor(t, "the second process is elected", func() bool { return second.shows("elected, with fence ") })
 }

@@ -55,8 +55,9 @@ func TestStandbyContinuesTheFlush(t *testing.T) {
 	server.Do(t, "INCRBY", "example:views:7", "3")
 	redistest.WaitFor(t, "the first worker flushes", func() bool { return first.shows("counters flushed: 1") })
 	if second.shows("active") {
-		t.Error("both workers are active")
+		t.Error("both workers are active, want only the first")
 	}
+
 	interruptFirst()
 	server.Do(t, "INCRBY", "example:views:7", "4")
 	redistest.WaitFor(t, "the second worker flushes", func() bool { return second.shows("counters flushed: 1") })
@@ -68,7 +69,10 @@ func TestStandbyContinuesTheFlush(t *testing.T) {
 	}
 	defer db.Close()
 	var views int
-	if err := db.QueryRow("SELECT views FROM article_views WHERE id = 7").Scan(&views); err != nil || views != 7 {
-		t.Errorf("got %d views and error %v, want 7", views, err)
+	if err := db.QueryRow("SELECT views FROM article_views WHERE id = 7").Scan(&views); err != nil {
+		t.Fatal(err)
+	}
+	if want := 3 + 4; views != want {
+		t.Errorf("got %d views, want %d", views, want)
 	}
 }
