@@ -16,46 +16,46 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A server is a MySQL that returns the given answers, and records the first word of each statement.
-type server struct {
-	variables []driver.Value // the row with its first variable; nil for none
-	refuses   error          // the error of the query for its variables
-	changed   []driver.Result
-	asked     []string
+// A fakeMySQL is a driver connection that returns canned results, and records the first word of each statement.
+type fakeMySQL struct {
+	variables   []driver.Value // the row that SHOW returns, or nil
+	showErr     error          // the error that SHOW returns
+	execResults []driver.Result
+	statements  []string
 }
 
-func (s *server) Connect(context.Context) (driver.Conn, error) { return s, nil }
-func (s *server) Driver() driver.Driver                        { return nil }
-func (s *server) Prepare(string) (driver.Stmt, error)          { return nil, errors.New("not needed") }
-func (s *server) Close() error                                 { return nil }
-func (s *server) Begin() (driver.Tx, error)                    { return s, nil }
-func (s *server) Commit() error                                { return nil }
-func (s *server) Rollback() error                              { return nil }
+func (s *fakeMySQL) Connect(context.Context) (driver.Conn, error) { return s, nil }
+func (s *fakeMySQL) Driver() driver.Driver                        { return nil }
+func (s *fakeMySQL) Prepare(string) (driver.Stmt, error)          { return nil, errors.New("not needed") }
+func (s *fakeMySQL) Close() error                                 { return nil }
+func (s *fakeMySQL) Begin() (driver.Tx, error)                    { return s, nil }
+func (s *fakeMySQL) Commit() error                                { return nil }
+func (s *fakeMySQL) Rollback() error                              { return nil }
 
-func (s *server) ExecContext(_ context.Context, query string, _ []driver.NamedValue) (driver.Result, error) {
-	s.asked = append(s.asked, strings.Fields(query)[0])
-	result := s.changed[0]
-	s.changed = s.changed[1:]
+func (s *fakeMySQL) ExecContext(_ context.Context, query string, _ []driver.NamedValue) (driver.Result, error) {
+	s.statements = append(s.statements, strings.Fields(query)[0])
+	result := s.execResults[0]
+	s.execResults = s.execResults[1:]
 	return result, nil
 }
 
-func (s *server) QueryContext(_ context.Context, query string, _ []driver.NamedValue) (driver.Rows, error) {
-	s.asked = append(s.asked, strings.Fields(query)[0])
-	if s.asked[len(s.asked)-1] == "SHOW" {
-		return &result{"name value", s.variables}, s.refuses
+func (s *fakeMySQL) QueryContext(_ context.Context, query string, _ []driver.NamedValue) (driver.Rows, error) {
+	s.statements = append(s.statements, strings.Fields(query)[0])
+	if s.statements[len(s.statements)-1] == "SHOW" {
+		return &fakeRows{"name value", s.variables}, s.showErr
 	}
-	return &result{"fence owner epoch claimed_at", []driver.Value{int64(7), "me", int64(1), ""}}, nil
+	return &fakeRows{"fence owner epoch claimed_at", []driver.Value{int64(7), "me", int64(1), ""}}, nil
 }
 
-// A result has one row, or none.
-type result struct {
+// fakeRows holds at most one row.
+type fakeRows struct {
 	columns string
 	row     []driver.Value
 }
 
-func (r *result) Columns() []string { return strings.Fields(r.columns) }
-func (r *result) Close() error      { return nil }
-func (r *result) Next(row []driver.Value) error {
+func (r *fakeRows) Columns() []string { return strings.Fields(r.columns) }
+func (r *fakeRows) Close() error      { return nil }
+func (r *fakeRows) Next(row []driver.Value) error {
 	if r.row == nil {
 		return io.EOF
 	}
@@ -64,37 +64,50 @@ func (r *result) Next(row []driver.Value) error {
 	return nil
 }
 
-// TestTouch: each write touches the row, unless the server is known to be alone.
-func TestTouch(t *testing.T) {
+func TestWriteUpdatesFenceRowUnlessServerIsStandalone(t *testing.T) {
 	t.Parallel()
 	const one, none = driver.RowsAffected(1), driver.RowsAffected(0)
 	node := []driver.Value{"group_replication_group_name", "a-uuid"}
 	for name, tt := range map[string]struct {
-		server server
-		want   string // the statements of three writes, the last of them later
+		server fakeMySQL
+		want   []string // the statements of each of three writes
 	}{
-		"a server of its own":        {server{}, "SHOW SELECT, SELECT, SHOW SELECT"},
-		"one of several":             {server{variables: node, changed: []driver.Result{one, one, one}}, "SHOW UPDATE, UPDATE, SHOW UPDATE"},
-		"it does not say":            {server{refuses: io.ErrUnexpectedEOF, changed: []driver.Result{one, one, one}}, "SHOW UPDATE, UPDATE, SHOW UPDATE"},
-		"the claim comes in between": {server{variables: node, changed: []driver.Result{none, one, one, one}}, "SHOW UPDATE SELECT UPDATE, UPDATE, SHOW UPDATE"},
-		"the driver does not count": {server{variables: node, changed: slices.Repeat([]driver.Result{driver.ResultNoRows}, 6)},
-			"SHOW UPDATE SELECT UPDATE, UPDATE SELECT UPDATE, SHOW UPDATE SELECT UPDATE"},
+		"standalone server": {want: []string{"SHOW SELECT", "SELECT", "SHOW SELECT"}},
+		"cluster node": {
+			server: fakeMySQL{variables: node, execResults: []driver.Result{one, one, one}},
+			want:   []string{"SHOW UPDATE", "UPDATE", "SHOW UPDATE"},
+		},
+		"SHOW fails": {
+			server: fakeMySQL{showErr: io.ErrUnexpectedEOF, execResults: []driver.Result{one, one, one}},
+			want:   []string{"SHOW UPDATE", "UPDATE", "SHOW UPDATE"},
+		},
+		"claim arrives between two statements": {
+			server: fakeMySQL{variables: node, execResults: []driver.Result{none, one, one, one}},
+			want:   []string{"SHOW UPDATE SELECT UPDATE", "UPDATE", "SHOW UPDATE"},
+		},
+		"driver reports no row count": {
+			server: fakeMySQL{variables: node, execResults: slices.Repeat([]driver.Result{driver.ResultNoRows}, 6)},
+			want:   []string{"SHOW UPDATE SELECT UPDATE", "UPDATE SELECT UPDATE", "SHOW UPDATE SELECT UPDATE"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db := sql.OpenDB(&tt.server)
 				defer func() { _ = db.Close() }() // no connection is open
-				s, err := New(db, MySQL)
+				fences, err := New(db, MySQL)
 				require.NoError(t, err)
-				c := &Claim{store: s, resource: "r", fence: 7, owner: "me"}
+				claim := &Claim{store: fences, resource: "r", fence: 7, owner: "me"}
+
+				// The cached result of SHOW expires before the third write.
 				var writes []string
 				for _, wait := range []time.Duration{0, 0, answerLasts + 1} {
 					time.Sleep(wait)
-					tt.server.asked = nil
-					assert.NoError(t, c.Write(t.Context(), func(context.Context, *sql.Tx) error { return nil }))
-					writes = append(writes, strings.Join(tt.server.asked, " "))
+					tt.server.statements = nil
+					assert.NoError(t, claim.Write(t.Context(), func(context.Context, *sql.Tx) error { return nil }))
+					writes = append(writes, strings.Join(tt.server.statements, " "))
 				}
-				assert.Equal(t, strings.Join(writes, ", "), tt.want)
+
+				assert.SliceEqual(t, writes, tt.want)
 			})
 		})
 	}

@@ -2,7 +2,6 @@ package sqlfence_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -17,68 +16,69 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestGalera runs workers at both nodes of a cluster at once. A node does not know the locks of the
-// other. It finds out at the commit, and only from changed rows. See
+// Galera nodes don't share row locks. They detect conflicts only at commit, and only on modified rows. See
 // https://mariadb.com/docs/galera-cluster/reference/mariadb-galera-cluster-known-limitations
-func TestGalera(t *testing.T) {
+func TestGaleraFencesAcrossNodes(t *testing.T) {
 	t.Parallel()
 	var nodes []storetest.Database
 	for _, s := range sqltest.StartGalera(t, 2) {
-		// All nodes change the schema in the same order: after this statement, the database exists.
+		// All nodes apply DDL in the same order, so the database exists after this statement.
 		require.NoError(t, s.Exec(t.Context(), "", "CREATE DATABASE IF NOT EXISTS t1"))
 		nodes = append(nodes, storetest.Database{Kind: sqlfence.MariaDB, URL: s.URL("t1"), LongTimeouts: true})
 	}
-	t.Run("first use", func(t *testing.T) { firstUseAtNodes(t, nodes) })
-	t.Run("no lost update", func(t *testing.T) { noLostUpdateAtNodes(t, nodes) })
+
+	t.Run("first use", func(t *testing.T) { testConcurrentFirstUse(t, nodes) })
+	t.Run("no lost update", func(t *testing.T) { testNoLostUpdateAcrossNodes(t, nodes) })
 }
 
-// firstUseAtNodes creates the table, the name of the database and rows of resources at all nodes at once.
-func firstUseAtNodes(t *testing.T, nodes []storetest.Database) {
-	names := make([]string, 8)
+// testConcurrentFirstUse creates the table, the database identity and the resource rows on all nodes concurrently.
+func testConcurrentFirstUse(t *testing.T, nodes []storetest.Database) {
+	identities := make([]string, 8)
 	var wg sync.WaitGroup
-	for i := range names {
+	for i := range identities {
 		db := nodes[i%len(nodes)].Open(t)
 		wg.Go(func() {
 			ctx := context.Background()
-			s, err1 := sqlfence.New(db, sqlfence.MariaDB)
-			err2 := s.Migrate(ctx)
-			name, err3 := s.Identity(ctx)
-			names[i] = name
-			assert.NoError(t, errors.Join(err1, err2, err3))
+			fences, err := sqlfence.New(db, sqlfence.MariaDB)
+			assert.NoError(t, err)
+			assert.NoError(t, fences.Migrate(ctx))
+			identities[i], err = fences.Identity(ctx)
+			assert.NoError(t, err)
+
 			for round := range 10 {
-				if _, err := s.Claim(ctx, fmt.Sprint("r", round), badHold()); err != nil && !errors.Is(err, sqlfence.ErrFenced) {
-					t.Error(err)
-				}
+				_, err := fences.Claim(ctx, fmt.Sprint("r", round), unreliableHolder())
+				assert.NoError(t, ignoreFenced(err))
 			}
 		})
 	}
 	wg.Wait()
-	names = slices.Compact(names)
-	assert.Len(t, names, 1)
+
+	assert.Len(t, slices.Compact(identities), 1, "all nodes must report the same identity")
 }
 
-func noLostUpdateAtNodes(t *testing.T, nodes []storetest.Database) {
+func testNoLostUpdateAcrossNodes(t *testing.T, nodes []storetest.Database) {
+	const deadlockCode = "1213" // how Galera reports a conflict
 	newCounter(t, nodes[0])
+
 	var accepted atomic.Int64
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		db := node.Open(t)
-		s := node.NewFenceStore(t, db)
+		worker := counterWorker{db: db, fences: node.NewFenceStore(t, db), pause: pauseRandomly}
 		wg.Go(func() {
 			for accepted.Load() < 500 {
-				n, err := claimFirst(context.Background(), db, s, badHold(), pauseRandomly)
+				n, err := worker.claimFirst(context.Background(), unreliableHolder())
 				accepted.Add(int64(n))
-				if err != nil && !errors.Is(err, sqlfence.ErrFenced) && store.ErrorCode(err) != "1213" {
-					t.Error(err)
+				if store.ErrorCode(err) != deadlockCode {
+					assert.NoError(t, ignoreFenced(err))
 				}
 			}
 		})
 	}
 	wg.Wait()
+
 	db := nodes[0].Open(t)
 	db.SetMaxOpenConns(1)
 	storetest.Exec(t, db, "SET wsrep_sync_wait = 1") // the next statement sees the commits of the other node
-	if n := storetest.QueryValue[int](t, db, "SELECT n FROM counter"); n != int(accepted.Load()) {
-		t.Errorf("%d additions succeeded, and the counter says %d", accepted.Load(), n)
-	}
+	assert.Equal(t, counterValue(t, db), int(accepted.Load()))
 }

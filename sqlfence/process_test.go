@@ -6,9 +6,10 @@ import (
 	"testing"
 )
 
-// TestMain lets the test binary act as another process that works on a database.
+// TestMain lets the test binary double as a worker subprocess.
 func TestMain(m *testing.M) {
-	for name, run := range map[string]func(url string) error{countIn: countInProcess, stopIn: stopInProcess} {
+	workers := map[string]func(url string) error{envCountURL: countingWorkerMain, envStopURL: stoppedWorkerMain}
+	for name, run := range workers {
 		if url := os.Getenv(name); url != "" {
 			if err := run(url); err != nil {
 				fmt.Fprintln(os.Stderr, err)
@@ -17,11 +18,12 @@ func TestMain(m *testing.M) {
 			os.Exit(0)
 		}
 	}
+
 	os.Exit(m.Run())
 }
 
-// The tasks of another process; the value is the URL of its database.
+// These environment variables select a subprocess's main function. The value is the database URL.
 const (
-	countIn = "STORE_TEST_COUNT_IN"
-	stopIn  = "STORE_TEST_STOP_IN"
+	envCountURL = "STORE_TEST_COUNT_IN"
+	envStopURL  = "STORE_TEST_STOP_IN"
 )

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	osexec "os/exec"
+	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,12 +22,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// badHold is a hold of the worst possible lock: many have it at a time, and its fences are duplicates
-// and go backwards.
-func badHold() *storetest.Holder {
-	h := storetest.NewHolder(lockkeeper.Fence(1 + rand.IntN(5)))
-	h.Held = rand.IntN(4) > 0
-	return h
+// unreliableHolder returns a holder of the worst possible lock: it excludes nobody, and its fencing tokens repeat
+// and decrease.
+func unreliableHolder() *storetest.Holder {
+	holder := storetest.NewHolder(lockkeeper.Fence(1 + rand.IntN(5)))
+	holder.Held = rand.IntN(4) > 0
+	return holder
 }
 
 func readCounter(ctx context.Context, db *sql.DB) (n int, err error) {
@@ -40,24 +40,29 @@ func setCounter(ctx context.Context, tx *sql.Tx, n int) error {
 	return err
 }
 
-// A counting adds one to the counter, once or a few times, by reading and writing it. It returns how
-// many of its additions succeeded. It calls pause at the worst moments.
-type counting func(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error)
+// A counterWorker increments the counter by read-modify-write. Each method is one strategy, and returns the number of
+// increments that succeeded.
+type counterWorker struct {
+	db     *sql.DB
+	fences *sqlfence.Store
+	pause  func() // called where a delay is most harmful
+}
 
-// claimFirst is the right way.
-func claimFirst(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (done int, err error) {
-	c, err := s.Claim(ctx, "r", h)
+// claimFirst is the correct strategy: claim, read, and write through the claim.
+func (w counterWorker) claimFirst(ctx context.Context, holder *storetest.Holder) (done int, err error) {
+	claim, err := w.fences.Claim(ctx, "r", holder)
 	if err != nil {
 		return 0, err
 	}
+
 	for range 1 + rand.IntN(3) {
-		pause()
-		n, err := readCounter(ctx, db)
+		w.pause()
+		n, err := readCounter(ctx, w.db)
 		if err != nil {
 			return done, err
 		}
-		pause()
-		err = c.Write(ctx, func(ctx context.Context, tx *sql.Tx) error { return setCounter(ctx, tx, n+1) })
+		w.pause()
+		err = claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error { return setCounter(ctx, tx, n+1) })
 		if err != nil {
 			return done, err
 		}
@@ -66,44 +71,48 @@ func claimFirst(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest
 	return done, nil
 }
 
-// claimLate reads before it claims.
-func claimLate(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error) {
-	n, err := readCounter(ctx, db)
+// claimLate is incorrect: it reads before it claims.
+func (w counterWorker) claimLate(ctx context.Context, holder *storetest.Holder) (int, error) {
+	n, err := readCounter(ctx, w.db)
 	if err != nil {
 		return 0, err
 	}
-	pause()
-	c, err := s.Claim(ctx, "r", h)
+
+	w.pause()
+	claim, err := w.fences.Claim(ctx, "r", holder)
 	if err != nil {
 		return 0, err
 	}
-	err = c.Write(ctx, func(ctx context.Context, tx *sql.Tx) error { return setCounter(ctx, tx, n+1) })
-	return oneIf(err), err
+	err = claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error { return setCounter(ctx, tx, n+1) })
+	return oneIfSuccess(err), err
 }
 
-// unchecked claims and never checks.
-func unchecked(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error) {
-	if _, err := s.Claim(ctx, "r", h); err != nil {
+// skipCheck is incorrect: it claims, but writes without checking the claim.
+func (w counterWorker) skipCheck(ctx context.Context, holder *storetest.Holder) (int, error) {
+	if _, err := w.fences.Claim(ctx, "r", holder); err != nil {
 		return 0, err
 	}
-	n, err := readCounter(ctx, db)
+	n, err := readCounter(ctx, w.db)
 	if err != nil {
 		return 0, err
 	}
-	pause()
-	_, err = db.ExecContext(ctx, fmt.Sprintf("UPDATE counter SET n = %d", n+1))
-	return oneIf(err), err
+
+	w.pause()
+	_, err = w.db.ExecContext(ctx, fmt.Sprintf("UPDATE counter SET n = %d", n+1))
+	return oneIfSuccess(err), err
 }
 
-// comparing follows the common advice: at each write, compare the fence with the largest seen.
-func comparing(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error) {
-	fence := h.Fence()
-	n, err := readCounter(ctx, db)
+// compareOnWrite is incorrect, although often advised: each write compares its token with the highest one written.
+func (w counterWorker) compareOnWrite(ctx context.Context, holder *storetest.Holder) (int, error) {
+	fence := holder.Fence()
+	n, err := readCounter(ctx, w.db)
 	if err != nil {
 		return 0, err
 	}
-	pause()
-	res, err := db.ExecContext(ctx, fmt.Sprintf("UPDATE counter SET n = %d, fence = %d WHERE fence <= %d", n+1, fence, fence))
+
+	w.pause()
+	const update = "UPDATE counter SET n = %d, fence = %d WHERE fence <= %d"
+	res, err := w.db.ExecContext(ctx, fmt.Sprintf(update, n+1, fence, fence))
 	if err != nil {
 		return 0, err
 	}
@@ -111,14 +120,14 @@ func comparing(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.
 	return int(changed), err
 }
 
-func oneIf(err error) int {
+func oneIfSuccess(err error) int {
 	if err != nil {
 		return 0
 	}
 	return 1
 }
 
-// newCounter creates the fences and the counter.
+// newCounter creates the fence table and a counter at 0.
 func newCounter(t *testing.T, database storetest.Database) *sql.DB {
 	t.Helper()
 	db := database.Open(t)
@@ -128,142 +137,153 @@ func newCounter(t *testing.T, database storetest.Database) *sql.DB {
 	return db
 }
 
-// race lets workers count, each with its own connections. It returns how many additions succeeded and
-// were refused, and the value of the counter.
-func race(t *testing.T, database storetest.Database) (succeeded, refused, counter int) {
+func counterValue(t *testing.T, db *sql.DB) int {
 	t.Helper()
-	db := newCounter(t, database)
-	var good, bad atomic.Int64
-	var wg sync.WaitGroup
-	for range 6 {
-		own := database.Open(t)
-		s := database.NewFenceStore(t, own)
-		wg.Go(func() {
-			for range 25 {
-				n, err := claimFirst(context.Background(), own, s, badHold(), pauseRandomly)
-				good.Add(int64(n))
-				switch {
-				case errors.Is(err, sqlfence.ErrFenced):
-					bad.Add(1)
-				case err != nil:
-					t.Error(err)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return int(good.Load()), int(bad.Load()), storetest.QueryValue[int](t, db, "SELECT n FROM counter")
+	return storetest.QueryValue[int](t, db, "SELECT n FROM counter")
 }
+
+const claimsPerWorker = 25
 
 func TestNoLostUpdate(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), noLostUpdate)
-}
-
-func noLostUpdate(t *testing.T, database storetest.Database) {
-	succeeded, refused, counter := race(t, database)
-	t.Logf("%d succeeded, %d refused", succeeded, refused)
-	if counter != succeeded {
-		t.Errorf("%d additions succeeded, and the counter says %d", succeeded, counter)
-	}
-	if refused == 0 || succeeded == 0 {
-		t.Errorf("%d succeeded, %d refused: the test needs some of both", succeeded, refused)
-	}
-}
-
-// TestLostUpdateIsSeen lets another worker count during a pause. The wrong ways to count then lose an update, so
-// the test above is able to fail.
-func TestLostUpdateIsSeen(t *testing.T) {
-	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+		const workers = 6
 		db := newCounter(t, database)
-		s := database.NewFenceStore(t, db)
-		for name, add := range map[string]counting{"read before the claim": claimLate, "no check": unchecked, "compare at the write": comparing} {
-			storetest.Exec(t, db, "UPDATE counter SET n = 0")
-			succeeded := 0
-			count := func(fence lockkeeper.Fence, pause func()) {
-				n, err := add(t.Context(), db, s, storetest.NewHolder(fence), pause)
-				succeeded += n
-				assert.NoError(t, err, name)
-			}
-			count(2, func() { count(1, func() {}) })
-			if counter := storetest.QueryValue[int](t, db, "SELECT n FROM counter"); succeeded != 2 || counter != 1 {
-				t.Errorf("%s: %d additions succeeded, and the counter says %d; want 2 and 1", name, succeeded, counter)
-			}
+
+		var succeeded, fenced atomic.Int64
+		var wg sync.WaitGroup
+		for range workers {
+			pool := database.Open(t)
+			worker := counterWorker{db: pool, fences: database.NewFenceStore(t, pool), pause: pauseRandomly}
+			wg.Go(func() {
+				for range claimsPerWorker {
+					n, err := worker.claimFirst(context.Background(), unreliableHolder())
+					assert.NoError(t, ignoreFenced(err))
+					succeeded.Add(int64(n))
+					if errors.Is(err, sqlfence.ErrFenced) {
+						fenced.Add(1)
+					}
+				}
+			})
 		}
+		wg.Wait()
+
+		t.Logf("%d succeeded, %d fenced", succeeded.Load(), fenced.Load())
+		assert.Equal(t, counterValue(t, db), int(succeeded.Load()))
+		assert.Greater(t, succeeded.Load(), 0, "the test needs both outcomes")
+		assert.Greater(t, fenced.Load(), 0, "the test needs both outcomes")
 	})
 }
 
-// TestStaleWorker runs the most important case step by step: the old worker has read, the new one
-// claims, and the old one wants to write.
-func TestStaleWorker(t *testing.T) {
+// A second worker increments during the first one's pause. The lost update shows that TestNoLostUpdate can fail.
+func TestIncorrectStrategiesLoseUpdates(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
-		db, s := database.CreateLedger(t)
-		for _, fence := range []lockkeeper.Fence{11, 10, 3} { // of the new worker; the old one has 10
-			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-			old := storetest.RequireClaim(t, s, storetest.NewHolder(10))
-			before := storetest.QueryValue[int](t, db, "SELECT count(*) FROM t")
-			storetest.RequireClaim(t, s, storetest.NewHolder(fence)) // it writes nothing: comparing at the write would accept the old worker
-			err := old.Write(t.Context(), put("stale"+strconv.Itoa(before)))
-			assert.ErrorIs(t, err, sqlfence.ErrFenced, fence)
-			wantRows(t, db, "")
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db := newCounter(t, database)
+		fences := database.NewFenceStore(t, db)
+		for name, strategy := range map[string]func(counterWorker, context.Context, *storetest.Holder) (int, error){
+			"read before the claim": counterWorker.claimLate,
+			"no check":              counterWorker.skipCheck,
+			"compare on write":      counterWorker.compareOnWrite,
+		} {
+			t.Run(name, func(t *testing.T) {
+				storetest.Exec(t, db, "UPDATE counter SET n = 0")
+				succeeded := 0
+				increment := func(fence lockkeeper.Fence, pause func()) {
+					worker := counterWorker{db: db, fences: fences, pause: pause}
+					n, err := strategy(worker, t.Context(), storetest.NewHolder(fence))
+					assert.NoError(t, err)
+					succeeded += n
+				}
+
+				increment(2, func() { increment(1, func() {}) })
+
+				assert.Equal(t, succeeded, 2)
+				assert.Equal(t, counterValue(t, db), 1)
+			})
 		}
 	})
 }
 
-// countInProcess is the main function of TestProcesses' processes.
-func countInProcess(url string) error {
+// The old worker reads, the new one claims, and the old one tries to write. The new worker hasn't written yet, so
+// comparing tokens on write would accept the stale write.
+func TestStaleWorkerCannotWrite(t *testing.T) {
+	t.Parallel()
+	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+		const oldFence = 10
+		db, fences := database.CreateLedger(t)
+		for name, newFence := range map[string]lockkeeper.Fence{"higher": oldFence + 1, "same": oldFence, "lower": 3} {
+			t.Run(name+" token", func(t *testing.T) {
+				storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
+				old := storetest.RequireClaim(t, fences, storetest.NewHolder(oldFence))
+				count := storetest.QueryValue[int](t, db, "SELECT count(*) FROM t")
+				storetest.RequireClaim(t, fences, storetest.NewHolder(newFence))
+
+				err := old.Write(t.Context(), insert("stale"+strconv.Itoa(count)))
+
+				assert.ErrorIs(t, err, sqlfence.ErrFenced)
+				assertRows(t, db, "")
+			})
+		}
+	})
+}
+
+// countingWorkerMain is the main function of a subprocess that increments the counter and prints how often it succeeded.
+func countingWorkerMain(url string) error {
 	ctx := context.Background()
 	db, dialect, err := storetest.OpenWithLongTimeouts(ctx, url)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = db.Close() }()
-	s, err := sqlfence.New(db, dialect)
+	fences, err := sqlfence.New(db, dialect)
 	if err != nil {
 		return err
 	}
+
+	worker := counterWorker{db: db, fences: fences, pause: pauseRandomly}
 	total := 0
-	for range 25 {
-		n, err := claimFirst(ctx, db, s, badHold(), pauseRandomly)
+	for range claimsPerWorker {
+		n, err := worker.claimFirst(ctx, unreliableHolder())
 		total += n
-		if err != nil && !errors.Is(err, sqlfence.ErrFenced) {
+		if ignoreFenced(err) != nil {
 			return err
 		}
 	}
+
 	_, err = fmt.Print(total)
 	return err
 }
 
-func TestProcesses(t *testing.T) {
+func TestNoLostUpdateAcrossProcesses(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		db := newCounter(t, database)
+
 		var total atomic.Int64
 		var wg sync.WaitGroup
 		for range 4 {
 			wg.Go(func() {
-				cmd := osexec.Command(os.Args[0])
-				cmd.Env = append(os.Environ(), countIn+"="+database.URL, "GORACE=atexit_sleep_ms=0")
+				cmd := exec.Command(os.Args[0])
+				cmd.Env = append(os.Environ(), envCountURL+"="+database.URL, "GORACE=atexit_sleep_ms=0")
 				var stderr bytes.Buffer
 				cmd.Stderr = &stderr
 				out, err := cmd.Output()
-				n, notNumber := strconv.Atoi(strings.TrimSpace(string(out)))
-				if err != nil || notNumber != nil {
-					t.Errorf("%v: %s%s", err, out, stderr.String())
-				}
+				assert.NoError(t, err, stderr.String())
+
+				n, err := strconv.Atoi(strings.TrimSpace(string(out)))
+				assert.NoError(t, err)
 				total.Add(int64(n))
 			})
 		}
 		wg.Wait()
-		if n := storetest.QueryValue[int](t, db, "SELECT n FROM counter"); n != int(total.Load()) || n == 0 {
-			t.Errorf("the processes have added %d, the counter says %d", total.Load(), n)
-		}
+
+		assert.Equal(t, counterValue(t, db), int(total.Load()))
+		assert.NotEqual(t, total.Load(), 0, "some increments must succeed")
 	})
 }
 
-// pauseRandomly stands for a stopped process, a slow network or a garbage collection: some time at a bad moment.
+// pauseRandomly simulates a stopped process, a slow network or a GC pause.
 func pauseRandomly() {
 	if rand.IntN(2) == 0 {
 		time.Sleep(time.Duration(rand.IntN(4000)) * time.Microsecond)

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,8 +20,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// on runs a test on each of the named databases. No limit of a session runs out unless the test sets it.
-func on(t *testing.T, names []string, f func(*testing.T, storetest.Database)) {
+// Sets of databases, in addition to storetest.Kinds.
+var (
+	sqliteOnly         = storetest.Kinds[:1]
+	servers            = storetest.Kinds[1:]
+	serversAndVariants = slices.Concat(storetest.Variants, servers)
+	kindsAndVariants   = slices.Concat(storetest.Variants, storetest.Kinds)
+)
+
+// forDatabases runs a test on each of the named databases. No session timeout expires unless the test sets it.
+func forDatabases(t *testing.T, names []string, f func(*testing.T, storetest.Database)) {
 	t.Helper()
 	storetest.ForDatabases(t, names, func(t *testing.T, database storetest.Database) {
 		database.LongTimeouts = true
@@ -27,7 +37,7 @@ func on(t *testing.T, names []string, f func(*testing.T, storetest.Database)) {
 	})
 }
 
-// rounds returns how often a race is run.
+// rounds returns how many times to repeat a race.
 func rounds(full int) int {
 	if testing.Short() {
 		return full / 4
@@ -35,17 +45,18 @@ func rounds(full int) int {
 	return full
 }
 
-func put(value string) func(context.Context, *sql.Tx) error {
+func insert(value string) func(context.Context, *sql.Tx) error {
 	return func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, "INSERT INTO t (v) VALUES ('"+value+"')")
 		return err
 	}
 }
 
-func wantRows(t *testing.T, db *sql.DB, want string) {
+func assertRows(t *testing.T, db *sql.DB, want string) {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), "SELECT v FROM t ORDER BY id")
 	require.NoError(t, err)
+
 	var values []string
 	for rows.Next() {
 		var v string
@@ -53,75 +64,85 @@ func wantRows(t *testing.T, db *sql.DB, want string) {
 		values = append(values, v)
 	}
 	require.NoError(t, errors.Join(rows.Err(), rows.Close()))
+
 	assert.Equal(t, strings.Join(values, " "), want)
 }
 
-func TestClaimAgainIsTheSameClaim(t *testing.T) {
+func TestClaimIsIdempotent(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, claimAgainIsTheSameClaim)
-}
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		holder := storetest.NewHolder(10)
 
-func claimAgainIsTheSameClaim(t *testing.T, database storetest.Database) {
-	db, s := database.CreateLedger(t)
-	h := storetest.NewHolder(10)
-	first, second := storetest.RequireClaim(t, s, h), storetest.RequireClaim(t, s, h)
-	if first.Epoch() != 1 || second.Epoch() != 1 || h.Raised != 0 {
-		t.Errorf("epochs %d and %d, raised %d times; want one claim", first.Epoch(), second.Epoch(), h.Raised)
-	}
-	for _, c := range []*sqlfence.Claim{first, second, first} {
-		assert.NoError(t, c.Write(t.Context(), put("x")))
-	}
-	wantRows(t, db, "x x x")
+		first := storetest.RequireClaim(t, fences, holder)
+		second := storetest.RequireClaim(t, fences, holder)
 
-	row, err := s.Current(t.Context(), "r")
-	if err != nil || row.Fence != 10 || row.Owner != h.Owner() || row.Epoch != 1 || !strings.HasSuffix(row.ClaimedAt, "Z") {
-		t.Errorf("Current: %+v, %v", row, err)
-	}
-	if row, err := s.Current(t.Context(), "other"); err != nil || row != (sqlfence.Row{}) {
-		t.Errorf("Current of nothing: %+v, %v", row, err)
-	}
-	other, err := s.Claim(t.Context(), "other", storetest.NewHolder(1))
-	if err != nil || other.Epoch() != 1 {
-		t.Errorf("resources are not apart: %v", err)
-	}
-	assert.NoError(t, first.Write(t.Context(), put("x")), "resources are not apart")
+		assert.Equal(t, first.Epoch(), 1)
+		assert.Equal(t, second.Epoch(), 1)
+		assert.Equal(t, holder.Raised, 0)
+		for _, claim := range []*sqlfence.Claim{first, second, first} {
+			assert.NoError(t, claim.Write(t.Context(), insert("x")))
+		}
+		assertRows(t, db, "x x x")
+
+		row := currentRow(t, fences, "r")
+		assert.Equal(t, row.Fence, 10)
+		assert.Equal(t, row.Owner, holder.Owner())
+		assert.Equal(t, row.Epoch, 1)
+		assert.True(t, strings.HasSuffix(row.ClaimedAt, "Z"), "the time must be in UTC", row.ClaimedAt)
+
+		// Other resources are independent.
+		assert.Equal(t, currentRow(t, fences, "other"), sqlfence.Row{})
+		other, err := fences.Claim(t.Context(), "other", storetest.NewHolder(1))
+		require.NoError(t, err)
+		assert.Equal(t, other.Epoch(), 1)
+		assert.NoError(t, first.Write(t.Context(), insert("x")))
+	})
 }
 
 func TestNewerClaimFencesTheOlder(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, newerClaimFencesTheOlder)
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		oldHolder, newHolder := storetest.NewHolder(10), storetest.NewHolder(11)
+		old := storetest.RequireClaim(t, fences, oldHolder)
+		require.NoError(t, old.Write(t.Context(), insert("a")))
+
+		current := storetest.RequireClaim(t, fences, newHolder)
+
+		assert.Equal(t, current.Epoch(), 2)
+		assertFenced(t, old.Write(t.Context(), insert("stale")), oldHolder, newHolder)
+		assertFenced(t, old.RaiseEpoch(t.Context(), 100), oldHolder, newHolder)
+
+		tx, err := db.BeginTx(t.Context(), nil)
+		require.NoError(t, err)
+		require.NoError(t, insert("stale")(t.Context(), tx))
+		assertFenced(t, old.Check(t.Context(), tx), oldHolder, newHolder)
+		require.NoError(t, tx.Rollback())
+
+		// The rejected calls changed nothing.
+		assertRows(t, db, "a")
+		assert.Equal(t, currentRow(t, fences, "r").Epoch, 2)
+		assert.Equal(t, old.Epoch(), 1)
+
+		assert.NoError(t, current.Write(t.Context(), insert("b")))
+		assertRows(t, db, "a b")
+	})
 }
 
-func newerClaimFencesTheOlder(t *testing.T, database storetest.Database) {
-	db, s := database.CreateLedger(t)
-	a, b := storetest.NewHolder(10), storetest.NewHolder(11)
-	old := storetest.RequireClaim(t, s, a)
-	require.NoError(t, old.Write(t.Context(), put("a")))
-	current := storetest.RequireClaim(t, s, b)
-	assert.Equal(t, current.Epoch(), 2)
-
-	err := old.Write(t.Context(), put("stale"))
-	wantFenced(t, err, a, b)
-	wantFenced(t, old.RaiseEpoch(t.Context(), 100), a, b)
-	tx, err := db.BeginTx(t.Context(), nil)
-	require.NoError(t, err)
-	require.NoError(t, put("stale")(t.Context(), tx))
-	wantFenced(t, old.Check(t.Context(), tx), a, b)
-	require.NoError(t, tx.Rollback())
-
-	wantRows(t, db, "a")
-	if row, _ := s.Current(t.Context(), "r"); row.Epoch != 2 || old.Epoch() != 1 {
-		t.Errorf("a refused claim changed the epoch: %+v, its own is %d", row, old.Epoch())
-	}
-	assert.NoError(t, current.Write(t.Context(), put("b")))
-	wantRows(t, db, "a b")
+func currentRow(t *testing.T, fences *sqlfence.Store, resource string) sqlfence.Row {
+	t.Helper()
+	row, err := fences.Current(t.Context(), resource)
+	require.NoError(t, err, resource)
+	return row
 }
 
-func wantFenced(t *testing.T, err error, ours, theirs *storetest.Holder) {
+func assertFenced(t *testing.T, err error, ours, theirs *storetest.Holder) {
 	t.Helper()
 	var fenced *sqlfence.FencedError
 	require.ErrorIs(t, err, sqlfence.ErrFenced)
-	require.True(t, errors.As(err, &fenced))
+	require.True(t, errors.As(err, &fenced), "want a FencedError", err)
+
 	assert.Equal(t, fenced.Fence, ours.Fence())
 	assert.Equal(t, fenced.Owner, ours.Owner())
 	assert.Equal(t, fenced.Resource, "r")
@@ -129,143 +150,153 @@ func wantFenced(t *testing.T, err error, ours, theirs *storetest.Holder) {
 	assert.Equal(t, fenced.Current.Owner, theirs.Owner())
 }
 
-func TestRefusedClaim(t *testing.T) {
+func TestRejectedClaimRaisesTokenOnlyIfLockIsHeld(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, refusedClaim)
-}
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		const stored = 10
+		db, fences := database.CreateLedger(t)
+		for name, fence := range map[string]lockkeeper.Fence{"duplicate": stored, "lower": 7, "lowest": 1} {
+			t.Run(name, func(t *testing.T) {
+				storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
+				storetest.RequireClaim(t, fences, storetest.NewHolder(stored))
 
-func refusedClaim(t *testing.T, database storetest.Database) {
-	db, s := database.CreateLedger(t)
-	for _, fence := range []lockkeeper.Fence{10, 7, 1} { // a duplicate, and going backwards
-		storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-		storetest.RequireClaim(t, s, storetest.NewHolder(10))
+				lost := storetest.NewHolder(fence)
+				lost.Held = false
+				_, err := fences.Claim(t.Context(), "r", lost)
+				assert.ErrorIs(t, err, sqlfence.ErrFenced)
+				assert.ErrorIs(t, err, lockkeeper.ErrLost)
 
-		lost := storetest.NewHolder(fence)
-		lost.Held = false
-		_, err := s.Claim(t.Context(), "r", lost)
-		assert.ErrorIs(t, err, sqlfence.ErrFenced, fence)
-		assert.ErrorIs(t, err, lockkeeper.ErrLost, fence)
-
-		held := storetest.NewHolder(fence)
-		c := storetest.RequireClaim(t, s, held)
-		if held.Raised != 1 || c.Fence() != 11 || c.Epoch() != 2 {
-			t.Errorf("fence %d, held: raised %d times to %d, epoch %d", fence, held.Raised, c.Fence(), c.Epoch())
+				held := storetest.NewHolder(fence)
+				claim := storetest.RequireClaim(t, fences, held)
+				assert.Equal(t, held.Raised, 1)
+				assert.Equal(t, claim.Fence(), stored+1)
+				assert.Equal(t, claim.Epoch(), 2)
+				assert.NoError(t, claim.Write(t.Context(), insert("x")))
+			})
 		}
-		assert.NoError(t, c.Write(t.Context(), put("x")), fence)
-	}
+	})
 }
 
-// stuck claims that it has raised its fence, but has not.
-type stuck struct{ *storetest.Holder }
+// A stuckHolder reports success from RaiseFence, but keeps its fencing token.
+type stuckHolder struct{ *storetest.Holder }
 
-func (h stuck) RaiseFence(context.Context, lockkeeper.Fence) error { h.Raised++; return nil }
+func (h stuckHolder) RaiseFence(context.Context, lockkeeper.Fence) error { h.Raised++; return nil }
 
-func TestRefusedClaimGivesUp(t *testing.T) {
+func TestRejectedClaimGivesUpIfTokenStaysLow(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[:1], refusedClaimGivesUp)
+	forDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
+		const maxRaises = 3
+		_, fences := database.CreateLedger(t)
+		storetest.RequireClaim(t, fences, storetest.NewHolder(10))
+		h := stuckHolder{storetest.NewHolder(3)}
+
+		_, err := fences.Claim(t.Context(), "r", h)
+
+		assert.ErrorIs(t, err, sqlfence.ErrFenced)
+		assert.Equal(t, h.Raised, maxRaises)
+	})
 }
 
-func refusedClaimGivesUp(t *testing.T, database storetest.Database) {
-	_, s := database.CreateLedger(t)
-	storetest.RequireClaim(t, s, storetest.NewHolder(10))
-	h := stuck{storetest.NewHolder(3)}
-	if _, err := s.Claim(t.Context(), "r", h); !errors.Is(err, sqlfence.ErrFenced) || h.Raised != 3 {
-		t.Errorf("%v after %d attempts", err, h.Raised)
-	}
-}
+type ownerlessHolder struct{ *storetest.Holder }
 
-func TestClaimRefusesBadInput(t *testing.T) {
+func (ownerlessHolder) Owner() string { return "" }
+
+func TestInvalidArgumentsAreRejected(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[:1], claimRefusesBadInput)
-}
+	forDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
+		_, fences := database.CreateLedger(t)
+		for _, tt := range []struct {
+			name, resource string
+			holder         sqlfence.Holder
+		}{
+			{name: "nil holder", resource: "r"},
+			{name: "no resource", holder: storetest.NewHolder(1)},
+			{name: "resource too long", resource: strings.Repeat("x", 256), holder: storetest.NewHolder(1)},
+			{name: "no token", resource: "r", holder: storetest.NewHolder(0)},
+			{name: "token too large", resource: "r", holder: storetest.NewHolder(1 << 63)},
+			{name: "no owner", resource: "r", holder: ownerlessHolder{storetest.NewHolder(1)}},
+		} {
+			t.Run(tt.name, func(t *testing.T) {
+				_, err := fences.Claim(t.Context(), tt.resource, tt.holder)
 
-type ownerless struct{ *storetest.Holder }
-
-func (ownerless) Owner() string { return "" }
-
-func claimRefusesBadInput(t *testing.T, database storetest.Database) {
-	_, s := database.CreateLedger(t)
-	noOwner := ownerless{storetest.NewHolder(1)}
-	for name, try := range map[string]func() (*sqlfence.Claim, error){
-		"nil holder":  func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", nil) },
-		"no resource": func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "", storetest.NewHolder(1)) },
-		"long resource": func() (*sqlfence.Claim, error) {
-			return s.Claim(t.Context(), strings.Repeat("x", 256), storetest.NewHolder(1))
-		},
-		"no fence":    func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", storetest.NewHolder(0)) },
-		"large fence": func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", storetest.NewHolder(1<<63)) },
-		"no owner":    func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", noOwner) },
-	} {
-		_, err := try()
-		assert.Error(t, err, name)
-		assert.NotErrorIs(t, err, sqlfence.ErrFenced, name)
-	}
-	_, err := sqlfence.New(nil, sqlfence.SQLite)
-	assert.Error(t, err, "a nil database is accepted")
-	_, err = sqlfence.New(new(sql.DB), 0)
-	assert.Error(t, err, "no dialect is accepted")
-	err = storetest.RequireClaim(t, s, storetest.NewHolder(1)).Write(t.Context(), nil)
-	assert.Error(t, err, "a nil function is accepted")
-}
-
-func TestRaiseEpoch(t *testing.T) {
-	t.Parallel()
-	on(t, storetest.Kinds, raiseEpoch)
-}
-
-func raiseEpoch(t *testing.T, database storetest.Database) {
-	_, s := database.CreateLedger(t)
-	c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
-	for _, step := range []struct{ seen, want int64 }{{41, 42}, {10, 43}, {43, 44}} {
-		if err := c.RaiseEpoch(t.Context(), step.seen); err != nil || c.Epoch() != step.want {
-			t.Errorf("above %d: %d, %v; want %d", step.seen, c.Epoch(), err, step.want)
+				assert.Error(t, err)
+				assert.NotErrorIs(t, err, sqlfence.ErrFenced)
+			})
 		}
-	}
-	if next := storetest.RequireClaim(t, s, storetest.NewHolder(2)); next.Epoch() != 45 {
-		t.Errorf("the next claim has epoch %d", next.Epoch())
-	}
+
+		_, err := sqlfence.New(nil, sqlfence.SQLite)
+		assert.Error(t, err, "nil database")
+
+		_, err = sqlfence.New(new(sql.DB), 0)
+		assert.Error(t, err, "no dialect")
+
+		err = storetest.RequireClaim(t, fences, storetest.NewHolder(1)).Write(t.Context(), nil)
+		assert.Error(t, err, "nil callback")
+	})
 }
 
-func TestMigrationPrintedIsApplied(t *testing.T) {
+func TestRaiseEpochExceedsSeenAndCurrentEpoch(t *testing.T) {
+	t.Parallel()
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		_, fences := database.CreateLedger(t)
+		claim := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
+
+		for _, step := range []struct{ seen, want int64 }{
+			{seen: 41, want: 42},
+			{seen: 10, want: 43},
+			{seen: 43, want: 44},
+		} {
+			assert.NoError(t, claim.RaiseEpoch(t.Context(), step.seen), step)
+			assert.Equal(t, claim.Epoch(), step.want)
+		}
+
+		next := storetest.RequireClaim(t, fences, storetest.NewHolder(2))
+		assert.Equal(t, next.Epoch(), 45)
+	})
+}
+
+func TestPrintedMigrationMatchesMigrate(t *testing.T) {
 	t.Parallel()
 	for _, kind := range storetest.Kinds {
 		t.Run(kind, func(t *testing.T) {
-			here, there := storetest.NewDatabase(t, kind), storetest.NewDatabase(t, kind)
-			applied, printed := here.Open(t), there.Open(t)
-			s := here.NewFenceStore(t, applied)
-			storetest.Exec(t, printed, s.Migration())
-			before := here.Schema(t, applied)
-			p := there.Schema(t, printed)
-			assert.Equal(t, before, p)
-			assert.Contains(t, p, "lockkeeper_fence")
-			storetest.RequireClaim(t, s, storetest.NewHolder(5))
-			here.NewFenceStore(t, applied) // again
-			storetest.Exec(t, printed, s.Migration())
-			if here.Schema(t, applied) != before || there.Schema(t, printed) != before {
-				t.Error("running it again changed the schema")
-			}
-			if row, err := s.Current(t.Context(), "r"); err != nil || row.Fence != 5 {
-				t.Errorf("running it again changed the rows: %+v, %v", row, err)
-			}
+			automatic, manual := storetest.NewDatabase(t, kind), storetest.NewDatabase(t, kind)
+			automaticDB, manualDB := automatic.Open(t), manual.Open(t)
+
+			fences := automatic.NewFenceStore(t, automaticDB) // calls Migrate
+			storetest.Exec(t, manualDB, fences.Migration())
+
+			schema := automatic.Schema(t, automaticDB)
+			assert.Equal(t, manual.Schema(t, manualDB), schema)
+			assert.Contains(t, schema, "lockkeeper_fence")
+
+			// Migrating again changes neither the schema nor the rows.
+			storetest.RequireClaim(t, fences, storetest.NewHolder(5))
+			automatic.NewFenceStore(t, automaticDB)
+			storetest.Exec(t, manualDB, fences.Migration())
+
+			assert.Equal(t, automatic.Schema(t, automaticDB), schema)
+			assert.Equal(t, manual.Schema(t, manualDB), schema)
+			assert.Equal(t, currentRow(t, fences, "r").Fence, 5)
 		})
 	}
 }
 
-// TestMigrateTogether: PostgreSQL's IF NOT EXISTS fails if two processes create a table at once.
-func TestMigrateTogether(t *testing.T) {
+// PostgreSQL's IF NOT EXISTS fails if two processes create the same table concurrently.
+func TestConcurrentMigrationsSucceed(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 8 {
-			s, err := sqlfence.New(database.Open(t), database.Kind)
+			fences, err := sqlfence.New(database.Open(t), database.Kind)
 			require.NoError(t, err)
-			stores = append(stores, s)
+			stores = append(stores, fences)
 		}
+
 		for range rounds(10) {
 			var wg sync.WaitGroup
-			for _, s := range stores {
+			for _, fences := range stores {
 				wg.Go(func() {
-					assert.NoError(t, s.Migrate(context.Background()))
+					assert.NoError(t, fences.Migrate(context.Background()))
 				})
 			}
 			wg.Wait()
@@ -274,108 +305,103 @@ func TestMigrateTogether(t *testing.T) {
 	})
 }
 
-// TestNamesAreApart: names that are equal in some collations are different resources.
-func TestNamesAreApart(t *testing.T) {
+// These names are equal in some collations.
+func TestSimilarNamesAreDistinctResources(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
-		_, s := database.CreateLedger(t)
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		_, fences := database.CreateLedger(t)
 		for i, name := range []string{"r", "R", "r ", " r", "ŕ", "r\t", "ß", "ss", strings.Repeat("ü", 127)} {
-			h := storetest.NewHolder(lockkeeper.Fence(100 - i)) // too small if the name were an earlier resource
-			c, err := s.Claim(t.Context(), name, h)
-			if err != nil || c.Epoch() != 1 || h.Raised != 0 {
-				t.Errorf("%q is not a resource of its own: raised %d times, %v", name, h.Raised, err)
-			}
-			row, err := s.Current(t.Context(), name)
-			assert.NoError(t, err, name)
-			assert.Equal(t, row.Owner, h.Owner(), name)
+			holder := storetest.NewHolder(lockkeeper.Fence(100 - i)) // too low if the name matches an earlier one
+
+			claim, err := fences.Claim(t.Context(), name, holder)
+
+			resource := strconv.Quote(name)
+			require.NoError(t, err, resource)
+			assert.Equal(t, claim.Epoch(), 1, resource)
+			assert.Equal(t, holder.Raised, 0, resource)
+			assert.Equal(t, currentRow(t, fences, name).Owner, holder.Owner(), resource)
 		}
 	})
 }
 
-// TestClaimedAt: the time comes from the database, and can be parsed.
-func TestClaimedAt(t *testing.T) {
+func TestClaimedAtIsCurrentTimeInUTC(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
-		_, s := database.CreateLedger(t)
+	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+		_, fences := database.CreateLedger(t)
 		before := time.Now().Truncate(time.Second)
-		storetest.RequireClaim(t, s, storetest.NewHolder(1))
-		row, err := s.Current(t.Context(), "r")
+
+		storetest.RequireClaim(t, fences, storetest.NewHolder(1))
+
+		row := currentRow(t, fences, "r")
+		claimedAt, err := time.Parse(time.RFC3339Nano, row.ClaimedAt)
 		require.NoError(t, err)
-		at, err := time.Parse(time.RFC3339Nano, row.ClaimedAt)
-		if err != nil || at.Before(before) || time.Until(at) > time.Second || !strings.HasSuffix(row.ClaimedAt, "Z") {
-			t.Errorf("claimed at %q, %v", row.ClaimedAt, err)
-		}
+		assert.GreaterOrEqual(t, claimedAt.Sub(before), 0)
+		assert.LessOrEqual(t, time.Until(claimedAt), time.Second)
+		assert.True(t, strings.HasSuffix(row.ClaimedAt, "Z"), "the time must be in UTC", row.ClaimedAt)
 	})
 }
 
-func TestTableIsMissing(t *testing.T) {
+func TestMissingTableErrorSuggestsMigration(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, tableIsMissing)
-}
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		fences, err := sqlfence.New(database.Open(t), database.Kind)
+		require.NoError(t, err)
 
-func tableIsMissing(t *testing.T, database storetest.Database) {
-	s, err := sqlfence.New(database.Open(t), database.Kind)
-	require.NoError(t, err)
-	_, current := s.Current(t.Context(), "r")
-	_, claimed := s.Claim(t.Context(), "r", storetest.NewHolder(1))
-	for _, err := range []error{current, claimed} {
-		if err == nil || !strings.Contains(err.Error(), "lockkeeper_fence") || !strings.Contains(err.Error(), "migrat") {
-			t.Errorf("%v; want an error that says to migrate", err)
-		}
-	}
+		_, err = fences.Current(t.Context(), "r")
+		assert.ErrorContains(t, err, "lockkeeper_fence")
+		assert.ErrorContains(t, err, "migrat")
+
+		_, err = fences.Claim(t.Context(), "r", storetest.NewHolder(1))
+		assert.ErrorContains(t, err, "lockkeeper_fence")
+		assert.ErrorContains(t, err, "migrat")
+	})
 }
 
 func TestWriteRollsBack(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, writeRollsBack)
-}
+	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		claim := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
+		errCallback := errors.New("boom")
 
-func writeRollsBack(t *testing.T, database storetest.Database) {
-	db, s := database.CreateLedger(t)
-	c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
-	boom := errors.New("boom")
-
-	err := c.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
-		return errors.Join(put("failed")(ctx, tx), boom)
-	})
-	assert.ErrorIs(t, err, boom)
-	assert.NotErrorIs(t, err, sqlfence.ErrFenced)
-
-	func() {
-		defer func() {
-			if r := recover(); r != boom {
-				t.Errorf("recovered %v", r)
-			}
-		}()
-		_ = c.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
-			assert.NoError(t, put("panicked")(ctx, tx))
-			panic(boom)
+		err := claim.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
+			return errors.Join(insert("failed")(ctx, tx), errCallback)
 		})
-	}()
+		assert.ErrorIs(t, err, errCallback)
+		assert.NotErrorIs(t, err, sqlfence.ErrFenced)
 
-	ctx, cancel := context.WithCancel(t.Context())
-	err = c.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
-		defer cancel()
-		return put("cancelled")(ctx, tx)
+		func() {
+			defer func() { assert.Equal(t, recover(), any(errCallback)) }()
+			_ = claim.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
+				assert.NoError(t, insert("panicked")(ctx, tx))
+				panic(errCallback)
+			})
+		}()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		err = claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
+			defer cancel()
+			return insert("canceled")(ctx, tx)
+		})
+		assert.ErrorIs(t, err, context.Canceled)
+		assert.NotErrorIs(t, err, sqlfence.ErrFenced)
+
+		assertRows(t, db, "")
+		assert.NoError(t, claim.Write(t.Context(), insert("x")), "the write lock must have been released")
+		assertRows(t, db, "x")
 	})
-	assert.ErrorIs(t, err, context.Canceled)
-	assert.NotErrorIs(t, err, sqlfence.ErrFenced)
-
-	wantRows(t, db, "")
-	assert.NoError(t, c.Write(t.Context(), put("x")), "the write lock was left behind")
-	wantRows(t, db, "x")
 }
 
-// TestClaimWaitsForTheWriter: if a claim comes while a write transaction is about to commit, it waits,
-// and the written rows stay.
+// A claim waits for a transaction that has passed its check, and that transaction's rows are kept.
 func TestClaimWaitsForTheWriter(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
-		db, s := database.CreateLedger(t)
-		old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
+	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		old := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // already committed if the test passes
-		require.NoError(t, errors.Join(put("a")(t.Context(), tx), old.Check(t.Context(), tx)))
+		require.NoError(t, errors.Join(insert("a")(t.Context(), tx), old.Check(t.Context(), tx)))
+
 		claimed := make(chan error, 1)
 		other := database.NewFenceStore(t, database.Open(t))
 		go func() {
@@ -385,189 +411,228 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 		database.WaitForBlockedSession(t, db)
 		select {
 		case err := <-claimed:
-			t.Errorf("claimed during a write: %v", err)
+			t.Fatalf("Claim returned %v during a write, want it to block", err)
 		case <-storetest.After(50):
 		}
+
 		require.NoError(t, tx.Commit())
 		assert.NoError(t, <-claimed)
-		assert.ErrorIs(t, old.Write(t.Context(), put("stale")), sqlfence.ErrFenced)
-		wantRows(t, db, "a")
+		assert.ErrorIs(t, old.Write(t.Context(), insert("stale")), sqlfence.ErrFenced)
+		assertRows(t, db, "a")
 	})
 }
 
-// TestWritesOfAClaimAreTogether: after their checks, two transactions of one claim do not wait for each
-// other's commit. SQLite allows one writer at a time.
-func TestWritesOfAClaimAreTogether(t *testing.T) {
+// SQLite is excluded, because it allows only one writer at a time.
+func TestWritesOfOneClaimDoNotBlockEachOther(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, database storetest.Database) {
-		db, s := database.CreateLedger(t)
-		c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
+	forDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		claim := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
+
 		var open []*sql.Tx
 		for range 2 {
 			tx, err := db.BeginTx(t.Context(), nil)
 			require.NoError(t, err)
 			defer func() { _ = tx.Rollback() }() // already committed if the test passes
-			require.NoError(t, errors.Join(put("x")(t.Context(), tx), c.Check(t.Context(), tx)))
+			require.NoError(t, errors.Join(insert("x")(t.Context(), tx), claim.Check(t.Context(), tx)))
 			open = append(open, tx)
 		}
+
 		assert.NoError(t, errors.Join(open[0].Commit(), open[1].Commit()))
-		wantRows(t, db, "x x")
+		assertRows(t, db, "x x")
 	})
 }
 
-// TestCheckSeesWhatItHasWaitedFor: an old worker's check comes during the transaction of a newer claim.
-// The check has to wait, and then to see whether the claim was committed.
-func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, database storetest.Database) {
-		db, s := database.CreateLedger(t)
-		for _, commits := range []bool{true, false} {
-			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-			old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
-			claiming, err := db.BeginTx(t.Context(), nil)
-			require.NoError(t, err)
-			if _, err := claiming.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET fence = 2, owner = 'new'"); err != nil {
-				t.Fatal(err)
-			}
-			written := make(chan error, 1)
-			go func() {
-				written <- old.Write(context.Background(), func(ctx context.Context, tx *sql.Tx) error {
-					var n int // a snapshot from before the claim, if the database uses any
-					return errors.Join(tx.QueryRowContext(ctx, "SELECT count(*) FROM lockkeeper_fence WHERE fence = 1").Scan(&n),
-						put("x")(ctx, tx))
-				})
-			}()
-			database.WaitForBlockedSession(t, db)
-			end, want := claiming.Rollback, "x"
-			if commits {
-				end, want = claiming.Commit, ""
-			}
-			require.NoError(t, end())
-			err = <-written
-			var fenced *sqlfence.FencedError
-			if errors.As(err, &fenced) != commits || commits && fenced.Current.Owner != "new" || !commits && err != nil {
-				t.Errorf("commits %v: %v", commits, err)
-			}
-			wantRows(t, db, want)
+// A check that overlaps a newer claim's transaction must wait for it, and then see whether it committed.
+func TestCheckWaitsForConcurrentClaim(t *testing.T) {
+	forDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		for _, tt := range []struct {
+			name       string
+			end        func(*sql.Tx) error
+			wantFenced bool
+			wantRows   string
+		}{
+			{name: "claim commits", end: (*sql.Tx).Commit, wantFenced: true},
+			{name: "claim rolls back", end: (*sql.Tx).Rollback, wantRows: "x"},
+		} {
+			t.Run(tt.name, func(t *testing.T) {
+				storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
+				old := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
+				claiming, err := db.BeginTx(t.Context(), nil)
+				require.NoError(t, err)
+				_, err = claiming.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET fence = 2, owner = 'new'")
+				require.NoError(t, err)
+
+				written := make(chan error, 1)
+				go func() {
+					written <- old.Write(context.Background(), func(ctx context.Context, tx *sql.Tx) error {
+						// The read takes a snapshot from before the claim, if the database uses snapshots.
+						row := tx.QueryRowContext(ctx, "SELECT count(*) FROM lockkeeper_fence WHERE fence = 1")
+						return errors.Join(row.Scan(new(int)), insert("x")(ctx, tx))
+					})
+				}()
+				database.WaitForBlockedSession(t, db)
+				require.NoError(t, tt.end(claiming))
+				err = <-written
+
+				if tt.wantFenced {
+					var fenced *sqlfence.FencedError
+					require.True(t, errors.As(err, &fenced), "want a FencedError", err)
+					assert.Equal(t, fenced.Current.Owner, "new")
+				} else {
+					assert.NoError(t, err)
+				}
+				assertRows(t, db, tt.wantRows)
+			})
 		}
 	})
 }
 
-// TestClaimDuringAWrite: if writers do not exclude each other, a claim succeeds during a write
-// transaction, whose check then refuses it.
-func TestClaimDuringAWrite(t *testing.T) {
+// Where writers run concurrently, a claim can succeed during a write transaction, whose check then fails.
+func TestClaimFencesWriteInProgress(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, database storetest.Database) {
-		db, s := database.CreateLedger(t)
-		old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
+	forDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
+		old := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
+
 		err := old.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
-			if err := put("stale")(ctx, tx); err != nil {
+			if err := insert("stale")(ctx, tx); err != nil {
 				return err
 			}
-			storetest.RequireClaim(t, s, storetest.NewHolder(2))
+			storetest.RequireClaim(t, fences, storetest.NewHolder(2))
 			return nil
 		})
+
 		assert.ErrorIs(t, err, sqlfence.ErrFenced)
-		wantRows(t, db, "")
+		assertRows(t, db, "")
 	})
 }
 
-// TestManyClaimsAtOnce: many claims make the row of a new resource at once. The largest fence wins,
-// although the row may appear between a claim's two looks at it. On InnoDB there would be deadlocks if
-// the same transaction made the row first.
-func TestManyClaimsAtOnce(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
+// The claims race to insert the row of a new resource, so it may appear between a claim's two reads. InnoDB would
+// deadlock if the claim's own transaction inserted the row first.
+func TestHighestTokenWinsConcurrentClaims(t *testing.T) {
+	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 12 {
 			stores = append(stores, database.NewFenceStore(t, database.Open(t)))
 		}
-		deadlocks := deadlocksOf(t, database)
+		deadlocks := deadlockCount(t, database)
+
 		for round := range rounds(20) {
 			resource := fmt.Sprint("r", round)
 			var wg sync.WaitGroup
-			for i, s := range stores {
+			for i, fences := range stores {
 				wg.Go(func() {
-					h := storetest.NewHolder(lockkeeper.Fence(1 + i))
-					h.Held = false
-					if _, err := s.Claim(context.Background(), resource, h); err != nil && !errors.Is(err, sqlfence.ErrFenced) {
-						t.Error(err)
-					}
+					holder := storetest.NewHolder(lockkeeper.Fence(1 + i))
+					holder.Held = false
+					_, err := fences.Claim(context.Background(), resource, holder)
+					assert.NoError(t, ignoreFenced(err))
 				})
 			}
 			wg.Wait()
-			row, err := stores[0].Current(t.Context(), resource)
-			assert.NoError(t, err)
-			assert.Equal(t, row.Fence, lockkeeper.Fence(len(stores)))
+
+			assert.Equal(t, currentRow(t, stores[0], resource).Fence, lockkeeper.Fence(len(stores)))
 		}
-		assert.Equal(t, deadlocksOf(t, database)-deadlocks, 0)
+
+		assert.Equal(t, deadlockCount(t, database), deadlocks, "the claims must not deadlock")
 	})
 }
 
-// deadlocksOf returns how many deadlocks a server has had; 0 if it does not tell.
-func deadlocksOf(t *testing.T, database storetest.Database) int {
+// ignoreFenced drops the error that the loser of a race is expected to get.
+func ignoreFenced(err error) error {
+	if errors.Is(err, sqlfence.ErrFenced) {
+		return nil
+	}
+	return err
+}
+
+// deadlockCount returns the server's deadlock counter, or 0 if it has none.
+func deadlockCount(t *testing.T, database storetest.Database) int {
 	t.Helper()
-	db := database.Open(t)
+	var query string
 	switch database.Kind {
 	case sqlfence.Postgres:
-		return storetest.QueryValue[int](t, db, "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()")
+		query = "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"
 	case sqlfence.MariaDB:
-		return storetest.QueryValue[int](t, db, "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_DEADLOCKS'")
+		query = "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_DEADLOCKS'"
 	case sqlfence.MySQL:
-		return storetest.QueryValue[int](t, db, "SELECT count FROM information_schema.innodb_metrics WHERE name = 'lock_deadlocks'")
+		query = "SELECT count FROM information_schema.innodb_metrics WHERE name = 'lock_deadlocks'"
+	default:
+		return 0
 	}
-	return 0
+	return storetest.QueryValue[int](t, database.Open(t), query)
 }
 
 // A *lockkeeper.Lease is a holder.
 var _ sqlfence.Holder = (*lockkeeper.Lease)(nil)
 
-// TestSQLiteTypes: the table refuses values of other types without being STRICT, which SQLite supports
+// The table enforces its column types without STRICT, which SQLite supports
 // only since 3.37 (https://www.sqlite.org/releaselog/3_37_2.html).
-func TestSQLiteTypes(t *testing.T) {
+func TestSQLiteTableRejectsWrongTypes(t *testing.T) {
 	database := storetest.NewDatabase(t, "SQLite")
 	db, _ := database.CreateLedger(t)
 	assert.NotContains(t, database.Schema(t, db), "STRICT")
-	for _, values := range []string{"x'61', 1, 'a', 1, 'a'", "'a', 'b', 'a', 1, 'a'", "'a', 1.5, 'a', 1, 'a'", "'a', 1, x'61', 1, 'a'", "'a', 1, 'a', 'b', 'a'", "'a', 1, 'a', 1, x'61'", "NULL, 1, 'a', 1, 'a'"} {
-		_, err := db.ExecContext(t.Context(), "INSERT INTO lockkeeper_fence VALUES ("+values+")")
-		assert.Error(t, err, values)
+
+	for name, values := range map[string]string{
+		"blob as resource": "x'61', 1, 'a', 1, 'a'",
+		"text as token":    "'a', 'b', 'a', 1, 'a'",
+		"float as token":   "'a', 1.5, 'a', 1, 'a'",
+		"blob as owner":    "'a', 1, x'61', 1, 'a'",
+		"text as epoch":    "'a', 1, 'a', 'b', 'a'",
+		"blob as time":     "'a', 1, 'a', 1, x'61'",
+		"NULL as resource": "NULL, 1, 'a', 1, 'a'",
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := db.ExecContext(t.Context(), "INSERT INTO lockkeeper_fence VALUES ("+values+")")
+			assert.Error(t, err)
+		})
 	}
 }
 
 func TestClaimsOfEachKindOfLock(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[:1], func(t *testing.T, database storetest.Database) {
-		db, s := database.CreateLedger(t)
+	forDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
+		db, fences := database.CreateLedger(t)
 		ctx := t.Context()
 		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: time.Hour})
 		require.NoError(t, err)
 		defer locks.Close(ctx)
-		take := func(lock *lockkeeper.Lock) *lockkeeper.Lease {
+
+		acquire := func(lock *lockkeeper.Lock) *lockkeeper.Lease {
 			lease, err := lock.Try(ctx)
 			require.NoError(t, err)
 			return lease
 		}
 		claimSlot := func(lease *lockkeeper.Lease) *sqlfence.Claim {
-			claim, err := s.Claim(ctx, fmt.Sprint("exports/", lease.Slot()), lease)
+			claim, err := fences.Claim(ctx, fmt.Sprint("exports/", lease.Slot()), lease)
 			require.NoError(t, err)
 			return claim
 		}
 
-		// A slot's next holder fences only the former holder of that slot, here by a ticket.
+		// A semaphore slot's next holder, here after a handoff by ticket, fences only that slot's former holder.
 		exports := locks.Semaphore("exports", 2)
-		kept, leaving := claimSlot(take(exports)), take(exports)
+		kept := claimSlot(acquire(exports))
+		leaving := acquire(exports)
 		former := claimSlot(leaving)
 		ticket, _ := leaving.Pass(ctx, time.Hour)
 		adopted, err := locks.Adopt(ctx, ticket)
 		require.NoError(t, err)
-		err = errors.Join(claimSlot(adopted).Write(ctx, put("adopted")), kept.Write(ctx, put("kept")))
-		assert.NoError(t, err)
-		err = former.Write(ctx, put("former"))
-		assert.ErrorIs(t, err, sqlfence.ErrFenced, "the former holder of the slot")
-		wantRows(t, db, "adopted kept")
 
-		all := take(locks.All(locks.Mutex("a"), locks.Shared("b")))
-		for lease, want := range map[*lockkeeper.Lease]string{all: "Lease.Of", all.Of("b"): "shared (read) lock", all.Of("c"): "nil lease", all.Of("a"): "<nil>"} {
-			_, err := s.Claim(ctx, "r", lease)
-			assert.Contains(t, fmt.Sprint(err), want, err)
-		}
+		assert.NoError(t, claimSlot(adopted).Write(ctx, insert("adopted")))
+		assert.NoError(t, kept.Write(ctx, insert("kept")))
+		assert.ErrorIs(t, former.Write(ctx, insert("former")), sqlfence.ErrFenced)
+		assertRows(t, db, "adopted kept")
+
+		// In a lease on several locks, only the exclusive parts can claim.
+		all := acquire(locks.All(locks.Mutex("a"), locks.Shared("b")))
+		_, err = fences.Claim(ctx, "r", all)
+		assert.ErrorContains(t, err, "Lease.Of")
+		_, err = fences.Claim(ctx, "r", all.Of("b"))
+		assert.ErrorContains(t, err, "shared (read) lock")
+		_, err = fences.Claim(ctx, "r", all.Of("c"))
+		assert.ErrorContains(t, err, "nil lease")
+		_, err = fences.Claim(ctx, "r", all.Of("a"))
+		assert.NoError(t, err)
 	})
 }
