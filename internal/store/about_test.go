@@ -2,44 +2,48 @@ package store_test
 
 import (
 	"regexp"
-	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
-// TestAbout: each database tells its version, and ReadSettings notices sessions without limits, as behind a pooler.
-func TestAbout(t *testing.T) {
+func TestDatabaseReportsVersionAndSettings(t *testing.T) {
+	type testCase struct {
+		url, versionPattern string
+		idleForever         bool
+		durable             bool // the test servers run without fsync
+	}
 	postgres := sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)
-	tests := []struct {
-		url, version string
-		idleForever  bool
-	}{
-		{"sqlite:" + t.TempDir() + "/a.db", `^SQLite 3\.\d+\.\d+$`, false},
-		{postgres, `^PostgreSQL \d+\.\d+$`, false},
-		{postgres + "&pooler=true", `^PostgreSQL \d+\.\d+$`, true},
-		{sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t), `^MariaDB \d+\.\d+\.\d+$`, false},
+	mariadb := sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t)
+	tests := map[string]testCase{
+		"sqlite":   {url: "sqlite:" + t.TempDir() + "/a.db", versionPattern: `^SQLite 3\.\d+\.\d+$`, durable: true},
+		"postgres": {url: postgres, versionPattern: `^PostgreSQL \d+\.\d+$`},
+		"pooler":   {url: postgres + "&pooler=true", versionPattern: `^PostgreSQL \d+\.\d+$`, idleForever: true},
+		"mariadb":  {url: mariadb, versionPattern: `^MariaDB \d+\.\d+\.\d+$`},
 	}
 	if sqltest.Installed(sqltest.MySQL) {
-		tests = append(tests, tests[3])
-		tests[4].url, tests[4].version = sqltest.Shared(t, sqltest.MySQL).NewDatabase(t), `^MySQL \d+\.\d+\.\d+$`
+		mysql := sqltest.Shared(t, sqltest.MySQL).NewDatabase(t)
+		tests["mysql"] = testCase{url: mysql, versionPattern: `^MySQL \d+\.\d+\.\d+$`}
 	}
-	for _, tt := range tests {
-		d, err := store.Parse(tt.url)
-		require.NoError(t, err)
-		db, _, err := d.Open(t.Context())
-		require.NoError(t, err)
-		defer db.Close()
-		version, settings := d.Version(t.Context(), db), d.ReadSettings(t.Context(), db)
-		if !regexp.MustCompile(tt.version).MatchString(version) || settings.IdleForever != tt.idleForever || settings.Hidden != nil {
-			t.Errorf("%s: %q, %+v", d, version, settings)
-		}
-		loose := settings.Loose // the servers of the tests do not wait for the disk
-		assert.Equal(t, len(loose) == 0, strings.HasPrefix(tt.url, "sqlite:"), d, loose)
-		assert.Equal(t, d.NetworkFileSystem(), "", d)
+
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			parsed := requireParse(t, tt.url)
+			db, _, err := parsed.Open(t.Context())
+			require.NoError(t, err)
+			defer db.Close()
+
+			version := parsed.Version(t.Context(), db)
+			settings := parsed.ReadSettings(t.Context(), db)
+
+			assert.True(t, regexp.MustCompile(tt.versionPattern).MatchString(version), version, tt.versionPattern)
+			assert.Equal(t, settings.IdleForever, tt.idleForever)
+			assert.True(t, settings.Hidden == nil, "all settings must be readable", settings.Hidden)
+			assert.Equal(t, len(settings.Loose) == 0, tt.durable, settings.Loose)
+			assert.Equal(t, parsed.NetworkFileSystem(), "")
+		})
 	}
 }
 
@@ -54,8 +58,6 @@ func TestVerifiesLessThanJDBC(t *testing.T) {
 		"jdbc:mysql://u@h/d?useSSL=true":                       false,
 		"sqlite:app.db":                                        false,
 	} {
-		d, err := store.Parse(url)
-		require.NoError(t, err, url)
-		assert.Equal(t, d.VerifiesLessThanJDBC(), want, url)
+		assert.Equal(t, requireParse(t, url).VerifiesLessThanJDBC(), want, url)
 	}
 }

@@ -8,13 +8,11 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
-	"net/url"
 	"os"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
@@ -26,11 +24,16 @@ func selfSigned(t *testing.T, notAfter time.Time) []byte {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: "app"}, NotBefore: time.Now().Add(-24 * time.Hour), NotAfter: notAfter}
-	certDER, certErr := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	require.NoError(t, errors.Join(certErr, keyErr))
-	return slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}))
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	require.NoError(t, err)
+
+	yesterday := time.Now().Add(-24 * time.Hour)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "app"}, NotBefore: yesterday, NotAfter: notAfter}
+	certDER, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	require.NoError(t, err)
+
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
+	return slices.Concat(keyPEM, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}))
 }
 
 // publicFile writes a temporary file that a server under another account can read.
@@ -47,18 +50,19 @@ func publicFile(t *testing.T, content []byte) string {
 func TestNewConnectionsUseARenewedClientCertificate(t *testing.T) {
 	testcost.Long(t, "two more database servers")
 	renewed := selfSigned(t, time.Now().Add(time.Hour))
-	authority := publicFile(t, renewed)
-	for kind, trust := range map[sqltest.Kind]string{sqltest.Postgres: "--ssl_ca_file=", sqltest.MariaDB: "--ssl-ca="} {
+	caFile := publicFile(t, renewed)
+	for kind, caFlag := range map[sqltest.Kind]string{sqltest.Postgres: "--ssl_ca_file=", sqltest.MariaDB: "--ssl-ca="} {
 		t.Run(kind.String(), func(t *testing.T) {
-			server := sqltest.Start(t, kind, sqltest.TLS(), sqltest.Args(trust+authority))
+			server := sqltest.Start(t, kind, sqltest.TLS(), sqltest.Args(caFlag+caFile))
 			file := publicFile(t, selfSigned(t, time.Now().Add(-time.Hour)))
-			d, err := store.Parse(with(t, server.NewDatabase(t), func(u *url.URL) { u.RawQuery = "sslmode=require&sslcert=" + file + "&sslkey=" + file }))
-			require.NoError(t, err)
-			db, err := d.Prepare()
+			options := "sslmode=require&sslcert=" + file + "&sslkey=" + file
+			db, err := requireParse(t, editURL(t, server.NewDatabase(t), setQuery(options))).Prepare()
 			require.NoError(t, err)
 			defer db.Close()
-			require.Error(t, db.PingContext(t.Context()), "the server accepts the expired certificate")
+			require.Error(t, db.PingContext(t.Context()), "the server must reject the expired certificate")
+
 			require.NoError(t, os.WriteFile(file, renewed, 0o600))
+
 			assert.NoError(t, db.PingContext(t.Context()), "after the renewal")
 		})
 	}

@@ -1,4 +1,4 @@
 package store
 
-// MySQLVersion is mysqlVersion.
+// MySQLVersion exposes mysqlVersion to the external tests.
 var MySQLVersion = mysqlVersion

@@ -14,9 +14,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-// TestParsePasted: each form leads to its address, and URLWithoutPassword means the same. The forms of libpq are from
+// The libpq formats are from
 // https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-CONNSTRING.
-func TestParsePasted(t *testing.T) {
+func TestParseAcceptsFormatsOfOtherClients(t *testing.T) {
 	t.Setenv("PGPORT", "7777")
 	for text, address := range map[string]string{
 		"postgres://u:secret@h/db":     "h:5432/db", // as in the releases, whatever PGPORT is
@@ -40,20 +40,22 @@ func TestParsePasted(t *testing.T) {
 		`mysql://u:secret@h/db?ssl={"rejectUnauthorized":true}`:                                                    "h:3306/db",
 		"mysql://u:secret@tcp(h:1)/db?parseTime=true&loc=UTC&timeout=5s&readTimeout=1m":                            "h:1/db",
 	} {
-		d, err := store.Parse(text)
-		if err != nil || d.Address() != address || d.HasPassword() != strings.Contains(text, "ret") {
-			t.Errorf("Parse(%q) has the address %q, %v; want %q", text, d.Address(), err, address)
-			continue
-		}
-		again, err := store.Parse(d.URLWithoutPassword())
-		require.NoError(t, err, text)
-		assert.Equal(t, again.Address(), address, text)
-		assert.Equal(t, again.URLWithoutPassword(), d.URLWithoutPassword(), text)
-		assert.NotContains(t, d.URLWithoutPassword(), "ret", text)
+		t.Run(text, func(t *testing.T) {
+			const passwordEnd = "ret"
+			parsed := requireParse(t, text)
+
+			assert.Equal(t, parsed.Address(), address)
+			assert.Equal(t, parsed.HasPassword(), strings.Contains(text, passwordEnd))
+			assert.NotContains(t, parsed.URLWithoutPassword(), passwordEnd)
+
+			reparsed := requireParse(t, parsed.URLWithoutPassword())
+			assert.Equal(t, reparsed.Address(), address)
+			assert.Equal(t, reparsed.URLWithoutPassword(), parsed.URLWithoutPassword())
+		})
 	}
 }
 
-func TestRefusedOptions(t *testing.T) {
+func TestParseRejectsInvalidOptions(t *testing.T) {
 	const postgres, mysql = "postgres://u:secret@h/db?", "mysql://u:secret@h/db?"
 	for text, want := range map[string]string{
 		postgres + "sslmod=require":                                `"sslmod" is unknown`,
@@ -89,33 +91,39 @@ func TestRefusedOptions(t *testing.T) {
 		mysql + "loc=Local":                                        "must be UTC",
 		mysql + "timeout=soon":                                     "a duration such as 10s",
 	} {
-		_, err := store.Parse(text)
-		require.ErrorIs(t, err, store.ErrURL, text)
-		assert.Contains(t, err.Error(), want, text)
-		assert.NotContains(t, err.Error(), "secret", text)
+		t.Run(text, func(t *testing.T) {
+			_, err := store.Parse(text)
+
+			require.ErrorIs(t, err, store.ErrURL)
+			assert.ErrorContains(t, err, want)
+			assert.NotContains(t, err.Error(), "secret")
+		})
 	}
 }
 
 func TestIgnoredVariablesAreNamed(t *testing.T) {
 	t.Setenv("PGGSSENCMODE", "disable")
 	t.Setenv("PGSSLCRL", "revoked.pem")
-	d, err := store.Parse("postgres://u@h/db")
-	got := d.IgnoredVariables()
-	require.NoError(t, err, got)
-	assert.Equal(t, fmt.Sprint(got), "[PGSSLCRL]", got)
+
+	parsed := requireParse(t, "postgres://u@h/db")
+
+	assert.SliceEqual(t, parsed.IgnoredVariables(), []string{"PGSSLCRL"})
 }
 
-// wantAnswer opens a URL, and compares the result of a query, or else the error, with a text.
-func wantAnswer(t *testing.T, text, query, want string) {
+// assertOpenFails checks that opening a URL fails with an error that contains want.
+func assertOpenFails(t *testing.T, text, want string) {
+	t.Helper()
+	assert.ErrorContains(t, openError(t.Context(), text), want, text)
+}
+
+// assertQuery opens a URL and checks the result of a query.
+func assertQuery(t *testing.T, text, query, want string) {
 	t.Helper()
 	db, _, err := store.Open(t.Context(), text)
-	if err != nil {
-		assert.Contains(t, err.Error(), want, text)
-		assert.GreaterOrEqual(t, len(want), 12, text)
-		return
-	}
+	require.NoError(t, err, text)
 	defer db.Close()
-	for range 3 { // a statement that is prepared fails the second time behind a pooler
+
+	for range 3 { // behind a pooler, a prepared statement fails on its second use
 		assert.Equal(t, storetest.QueryValue[string](t, db, query), want, text)
 	}
 }
@@ -124,38 +132,58 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.TLS(), sqltest.Socket())
 	base, _, _ := strings.Cut(server.NewDatabase(t), "?")
 	name := base[strings.LastIndexByte(base, '/')+1:]
-	if err := server.Exec(t.Context(), name, `CREATE ROLE guarded LOGIN PASSWORD 'p w'; CREATE SCHEMA "Shop"`); err != nil {
-		t.Fatal(err)
-	}
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	err := server.Exec(t.Context(), name, `CREATE ROLE guarded LOGIN PASSWORD 'p w'; CREATE SCHEMA "Shop"`)
 	require.NoError(t, err)
-	defer silent.Close()
-	otherAuthority := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS()).CertFile()
-	const tls = "SELECT coalesce(version, 'none') FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
-	guarded := strings.Replace(base, "lockkeeper@", "guarded:p%20w@", 1)
-	for _, tt := range []struct{ text, query, want string }{
-		{base + "?schema=Shop", "SELECT current_schema()", "Shop"},
-		{base + "?options=-c%20work_mem%3D5120kB%20-c%20lock_timeout%3D2s", "SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s"},
-		{base + "?options=-c%20work_men%3D5MB", "", "the server rejected a session setting"},
-		{base + "?schema=shop", "", `schema "shop" does not exist`},
-		{base + "?sslcert=" + server.CertFile(), "", "for a CA certificate, use sslrootcert"},
-		{base + "?options=-c%20application_name%3Dmine%20-c%20role%3Dguarded", "SELECT current_setting('application_name') || current_user", "mineguarded"},
-		{base + "?search_path=%22Shop%22,public", "SELECT current_schema()", "Shop"},
-		{base + "?application_name=mine", "SHOW application_name", "mine"},
-		{base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile(), tls, "TLSv1.3"},
-		{base + "?sslrootcert=" + otherAuthority, tls, "specify its CA certificate with sslrootcert=FILE (see docs/"},
-		{"jdbc:" + base + "?ssl=true", tls, "the server's certificate is not trusted"},
-		{base + "?sslmode=disable&ssl=true", tls, "TLSv1.3"},
-		{base + "?sslmode=verify-full&sslrootcert=/no/ca.pem", tls, "/no/ca.pem: no such file"},
-		{guarded + "?sslmode=require&channel_binding=require", tls, "TLSv1.3"},
-		{base + "?sslmode=require&channel_binding=require", tls, "requires TLS and SCRAM authentication"},
-		{fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=guarded password='p w'", server.Port(), name), "SELECT current_user", "guarded"},
-		{fmt.Sprintf("postgres://lockkeeper@%s:%d/%s", url.PathEscape(server.SocketFolder()), server.Port(), name), tls, "none"},
-		{"postgres://lockkeeper@/db?host=" + t.TempDir(), "", "no such socket"},
-		{fmt.Sprintf("postgres://lockkeeper@%s,%s/%s", silent.Addr(), server.Addr(), name), "SELECT current_database()", name},
-	} {
-		wantAnswer(t, tt.text, tt.query, tt.want)
-	}
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer unresponsive.Close()
+	otherCA := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS()).CertFile()
+	emptyDir := t.TempDir() // a subtest's path could be too long for a socket
+	const tlsVersion = "SELECT coalesce(version, 'none') FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
+
+	t.Run("schema", func(t *testing.T) {
+		assertQuery(t, base+"?schema=Shop", "SELECT current_schema()", "Shop")
+		assertQuery(t, base+"?search_path=%22Shop%22,public", "SELECT current_schema()", "Shop")
+		assertOpenFails(t, base+"?schema=shop", `schema "shop" does not exist`)
+	})
+
+	t.Run("session settings", func(t *testing.T) {
+		assertQuery(t, base+"?application_name=mine", "SHOW application_name", "mine")
+		assertQuery(t, base+"?options=-c%20work_mem%3D5120kB%20-c%20lock_timeout%3D2s",
+			"SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s")
+		assertQuery(t, base+"?options=-c%20application_name%3Dmine%20-c%20role%3Dguarded",
+			"SELECT current_setting('application_name') || current_user", "mineguarded")
+		assertOpenFails(t, base+"?options=-c%20work_men%3D5MB", "the server rejected a session setting")
+	})
+
+	t.Run("TLS", func(t *testing.T) {
+		verified := base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile()
+		assertQuery(t, verified, tlsVersion, "TLSv1.3")
+		assertQuery(t, base+"?sslmode=disable&ssl=true", tlsVersion, "TLSv1.3")
+
+		assertOpenFails(t, base+"?sslcert="+server.CertFile(), "for a CA certificate, use sslrootcert")
+		assertOpenFails(t, base+"?sslrootcert="+otherCA, "specify its CA certificate with sslrootcert=FILE (see docs/")
+		assertOpenFails(t, "jdbc:"+base+"?ssl=true", "the server's certificate is not trusted")
+		assertOpenFails(t, base+"?sslmode=verify-full&sslrootcert=/no/ca.pem", "/no/ca.pem: no such file")
+	})
+
+	t.Run("channel binding", func(t *testing.T) {
+		withPassword := strings.Replace(base, "lockkeeper@", "guarded:p%20w@", 1)
+		assertQuery(t, withPassword+"?sslmode=require&channel_binding=require", tlsVersion, "TLSv1.3")
+		assertOpenFails(t, base+"?sslmode=require&channel_binding=require", "requires TLS and SCRAM authentication")
+	})
+
+	t.Run("addresses", func(t *testing.T) {
+		keywords := fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=guarded password='p w'", server.Port(), name)
+		assertQuery(t, keywords, "SELECT current_user", "guarded")
+
+		socket := fmt.Sprintf("%s:%d", url.PathEscape(server.SocketFolder()), server.Port())
+		assertQuery(t, "postgres://lockkeeper@"+socket+"/"+name, tlsVersion, "none")
+		assertOpenFails(t, "postgres://lockkeeper@/db?host="+emptyDir, "no such socket")
+
+		twoHosts := fmt.Sprintf("postgres://lockkeeper@%s,%s/%s", unresponsive.Addr(), server.Addr(), name)
+		assertQuery(t, twoHosts, "SELECT current_database()", name)
+	})
 }
 
 func TestMySQLOptionsTakeEffect(t *testing.T) {
@@ -163,54 +191,65 @@ func TestMySQLOptionsTakeEffect(t *testing.T) {
 	base := server.NewDatabase(t)
 	err := server.Exec(t.Context(), "", "GRANT ALL ON *.* TO lockkeeper@localhost IDENTIFIED BY 'lockkeeper'")
 	require.NoError(t, err)
-	otherAuthority := sqltest.Start(t, sqltest.Postgres, sqltest.TLS()).CertFile()
-	const tls = "SELECT IF(variable_value = '', 'plain', 'TLS') FROM information_schema.session_status WHERE variable_name = 'SSL_CIPHER'"
+	otherCA := sqltest.Start(t, sqltest.Postgres, sqltest.TLS()).CertFile()
+
+	const transport = "SELECT IF(variable_value = '', 'plain', 'TLS') FROM information_schema.session_status " +
+		"WHERE variable_name = 'SSL_CIPHER'"
+	assertQuery(t, base+"?ssl-mode=DISABLED", transport, "plain")
+	assertQuery(t, base+"?ssl-mode=PREFERRED", transport, "TLS")
+	assertQuery(t, base+"?ssl-mode=REQUIRED", transport, "TLS")
+	assertQuery(t, base+"?useSSL=true", transport, "TLS")
+	assertQuery(t, base+"?ssl-ca="+server.CertFile(), transport, "TLS")
+	assertQuery(t, base+"?ssl-mode=VERIFY_IDENTITY&ssl-ca="+server.CertFile(), transport, "TLS")
+	assertQuery(t, base+"?socket="+server.SocketFolder()+"/socket", transport, "plain")
+	assertQuery(t, base+"?charset=utf8", "SELECT @@character_set_client", "utf8mb4")
+
 	const untrusted = "specify its CA certificate with ssl-ca=FILE (see docs/"
-	for options, want := range map[string]string{
-		"ssl-mode=DISABLED": "plain", "ssl-mode=PREFERRED": "TLS", "ssl-mode=REQUIRED": "TLS", "useSSL=true": "TLS",
-		"ssl-mode=VERIFY_CA": untrusted, "sslaccept=strict": untrusted, "ssl-mode=REQUIRED&ssl-ca=" + otherAuthority: untrusted,
-		"ssl-ca=" + server.CertFile(): "TLS", "ssl-mode=VERIFY_IDENTITY&ssl-ca=" + server.CertFile(): "TLS",
-		"ssl-ca=/no/ca.pem": "/no/ca.pem: no such file", "socket=" + server.SocketFolder() + "/socket": "plain",
-	} {
-		wantAnswer(t, base+"?"+options, tls, want)
-	}
-	wantAnswer(t, base+"?charset=utf8", "SELECT @@character_set_client", "utf8mb4")
-	wantAnswer(t, base+"?socket=/no/socket", "", "no such socket")
+	assertOpenFails(t, base+"?ssl-mode=VERIFY_CA", untrusted)
+	assertOpenFails(t, base+"?sslaccept=strict", untrusted)
+	assertOpenFails(t, base+"?ssl-mode=REQUIRED&ssl-ca="+otherCA, untrusted)
+	assertOpenFails(t, base+"?ssl-ca=/no/ca.pem", "/no/ca.pem: no such file")
+	assertOpenFails(t, base+"?socket=/no/socket", "no such socket")
 }
 
-// TestPoolerIsNoticed: a URL works behind a pooler that refuses the settings of a session, and behind one that ignores
-// them. Neither may lead the flush into another schema, or drop what a row policy needs.
-func TestPoolerIsNoticed(t *testing.T) {
+// A pooler may reject or ignore session settings. A plain URL works with both kinds, but neither may send the flush
+// to another schema, or drop a setting that a row-level security policy needs.
+func TestOpenFailsIfPoolerLosesURLSettings(t *testing.T) {
 	server := sqltest.Shared(t, sqltest.Postgres)
 	direct := server.NewDatabase(t)
-	for _, settings := range [][]string{nil, {sqltest.IgnoresSettings}} {
-		pooled := strings.Replace(direct, server.Addr(), sqltest.StartPooler(t, server, settings...), 1)
-		for _, options := range []string{"", "&pgbouncer=true", "&schema=public"} {
-			wantAnswer(t, pooled+options, "SELECT current_schema()", "public")
-		}
-		wantAnswer(t, pooled+"&schema=shop", "", "dropped the URL setting search_path")
-		want := "the server rejected a session setting"
-		if settings != nil {
-			want = "dropped the URL setting app.tenant"
-		}
-		wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", want)
+	for name, tt := range map[string]struct {
+		config  []string
+		wantErr string
+	}{
+		"rejects settings": {wantErr: "the server rejected a session setting"},
+		"ignores settings": {config: []string{sqltest.IgnoresSettings}, wantErr: "dropped the URL setting app.tenant"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pooled := strings.Replace(direct, server.Addr(), sqltest.StartPooler(t, server, tt.config...), 1)
+
+			for _, options := range []string{"", "&pgbouncer=true", "&schema=public"} {
+				assertQuery(t, pooled+options, "SELECT current_schema()", "public")
+			}
+			assertOpenFails(t, pooled+"&schema=shop", "dropped the URL setting search_path")
+			assertOpenFails(t, pooled+"&options=-c%20app.tenant%3D42", tt.wantErr)
+		})
 	}
 }
 
-// What another client has left in a session of a pooler is no setting of ours, and a dropped PGOPTIONS is named.
-func TestSettingsThatAPoolerDrops(t *testing.T) {
+func TestSettingsDroppedByPoolerAreReported(t *testing.T) {
 	server := sqltest.Shared(t, sqltest.Postgres)
 	pooler := sqltest.StartPooler(t, server, sqltest.IgnoresSettings, "server_reset_query_always = 0", "default_pool_size = 1")
 	pooled := strings.Replace(server.NewDatabase(t), server.Addr(), pooler, 1)
-	wantAnswer(t, pooled, "SELECT set_config('app.tenant', '42', false)", "42")
-	wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", "dropped the URL setting app.tenant")
+
+	// A value that another client left in the pooled session must not pass for ours.
+	assertQuery(t, pooled, "SELECT set_config('app.tenant', '42', false)", "42")
+	assertOpenFails(t, pooled+"&options=-c%20app.tenant%3D42", "dropped the URL setting app.tenant")
 
 	t.Setenv("PGOPTIONS", "-c app.tenant=42 -c work_mem=4MB")
-	d, err := store.Parse(pooled)
-	require.NoError(t, err)
-	db, _, err := d.Open(t.Context())
+	parsed := requireParse(t, pooled)
+	db, _, err := parsed.Open(t.Context())
 	require.NoError(t, err)
 	defer db.Close()
-	dropped := d.ReadSettings(t.Context(), db).Dropped
-	assert.Equal(t, fmt.Sprint(dropped), "[app.tenant]", dropped)
+
+	assert.SliceEqual(t, parsed.ReadSettings(t.Context(), db).Dropped, []string{"app.tenant"})
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
@@ -30,11 +31,10 @@ func TestPostgres11GetsTheTimeoutsThatItSupports(t *testing.T) {
 	}
 	listener.Close()
 	server.Wait()
+
 	require.NoError(t, err)
 	for _, name := range []string{"idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"} {
-		if settings[name] == "" {
-			t.Errorf("got the settings %v, want %s among them", settings, name)
-		}
+		assert.NotEqual(t, settings[name], "", name, settings)
 	}
 }
 
@@ -56,7 +56,8 @@ func serveAsPostgres11(conn net.Conn) map[string]string {
 		return nil
 	}
 	if login.Parameters["tcp_user_timeout"] != "" {
-		send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "42704", Message: `unrecognized configuration parameter "tcp_user_timeout"`})
+		const reason = `unrecognized configuration parameter "tcp_user_timeout"`
+		send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "42704", Message: reason})
 		return nil
 	}
 

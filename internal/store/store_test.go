@@ -15,7 +15,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-func TestParse(t *testing.T) {
+func requireParse(t *testing.T, url string) store.Database {
+	t.Helper()
+	parsed, err := store.Parse(url)
+	require.NoError(t, err, url)
+	return parsed
+}
+
+// openError returns the error from opening a URL. It closes the database if there is none.
+func openError(ctx context.Context, url string) error {
+	db, _, err := store.Open(ctx, url)
+	if err == nil {
+		_ = db.Close()
+	}
+	return err
+}
+
+func TestParseNormalizesSQLiteURLs(t *testing.T) {
 	good := map[string]string{
 		"sqlite:players.db":         "sqlite:players.db",
 		"sqlite:data/players":       "sqlite:data/players",
@@ -27,10 +43,11 @@ func TestParse(t *testing.T) {
 		"sqlite:50%#1&mode=ro.data": "sqlite:50%#1&mode=ro.data",
 	}
 	for url, want := range good {
-		d, err := store.Parse(url)
-		require.NoError(t, err, url)
-		assert.Equal(t, d.String(), want, url)
+		t.Run(url, func(t *testing.T) { assert.Equal(t, requireParse(t, url).String(), want) })
 	}
+}
+
+func TestParseRejectsUnknownAndInvalidFileURLs(t *testing.T) {
 	bad := map[string]string{
 		"":                                  "empty",
 		"players":                           "unknown database type",
@@ -40,29 +57,30 @@ func TestParse(t *testing.T) {
 		"sqlite://players.db":               "absolute path",
 		"sqlite::memory:":                   "lost when the process exits",
 		"sqlite:players.db?synchronous=off": "options after ?",
-		"sqlite:folder/":                    "is a directory",
+		"sqlite:dir/":                       "is a directory",
 		"://u:secret@host":                  "unknown database type",
 		"\x00://u:secret@host":              "unknown database type",
 		"u:secret@tcp(host:3306)/db":        "unknown database type",
 		"Host=h;Password=secret":            "unknown database type",
 	}
 	for url, want := range bad {
-		_, err := store.Parse(url)
-		require.ErrorIs(t, err, store.ErrURL, url)
-		assert.Contains(t, err.Error(), want, url)
-		if err != nil && strings.Contains(err.Error(), "sec") {
-			t.Errorf("Parse(%q) repeats the password: %v", url, err)
-		}
+		t.Run(url, func(t *testing.T) {
+			_, err := store.Parse(url)
+
+			require.ErrorIs(t, err, store.ErrURL)
+			assert.ErrorContains(t, err, want)
+			assert.NotContains(t, err.Error(), "sec", "the password must not leak")
+		})
 	}
 }
 
-// TestSettings checks every connection of a pool, since each has settings of its own.
-func TestSettings(t *testing.T) {
+func TestEverySQLiteConnectionHasItsPragmas(t *testing.T) {
 	db := storetest.OpenFile(t, storetest.NewFile(t))
 	for range 4 {
 		conn, err := db.Conn(t.Context())
 		require.NoError(t, err)
 		defer func() { _ = conn.Close() }()
+
 		for pragma, want := range map[string]string{
 			"journal_mode": "wal",
 			"synchronous":  "2", // FULL
@@ -77,9 +95,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestImmediate checks that a transaction takes the write lock when it begins. Otherwise, two
-// transactions that read before they write would fail.
-func TestImmediate(t *testing.T) {
+// Otherwise, two transactions that read before they write would fail.
+func TestSQLiteTransactionAcquiresWriteLockAtBegin(t *testing.T) {
 	path := storetest.NewFile(t)
 	a, b := storetest.OpenFile(t, path), storetest.OpenFile(t, path)
 	storetest.Exec(t, a, "CREATE TABLE t (n INTEGER) STRICT")
@@ -90,58 +107,60 @@ func TestImmediate(t *testing.T) {
 	tx, err := a.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
 	_, err = b.BeginTx(t.Context(), nil)
-	assert.ErrorContains(t, err, "SQLITE_BUSY", "a second transaction began")
+	assert.ErrorContains(t, err, "SQLITE_BUSY", "the first transaction must hold the write lock")
 	require.NoError(t, tx.Rollback())
 }
 
 func TestOpenNamesWithSpecialCharacters(t *testing.T) {
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for _, name := range []string{"a b.db", "50%25.db", "a#b.db", "a&_txlock=deferred.db", "ü.db", "plain"} {
-		db := storetest.OpenFile(t, filepath.Join(folder, name))
+		db := storetest.OpenFile(t, filepath.Join(dir, name))
 		storetest.Exec(t, db, "CREATE TABLE t (n INTEGER) STRICT")
-		_, err := os.Stat(filepath.Join(folder, name))
-		assert.NoError(t, err, "the file has another name")
+		_, err := os.Stat(filepath.Join(dir, name))
+		assert.NoError(t, err, "the file must have exactly this name")
 	}
 }
 
-func TestOpenRelative(t *testing.T) {
-	folder := t.TempDir()
-	t.Chdir(folder)
+func TestRelativePathSurvivesChdir(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
 	db, _, err := store.Open(t.Context(), "test.db")
 	require.NoError(t, err)
 	defer func() { _ = db.Close() }()
+
 	t.Chdir(t.TempDir())
-	db.SetMaxIdleConns(0) // connect again from another folder
+	db.SetMaxIdleConns(0) // connect again from another directory
 	storetest.Exec(t, db, "CREATE TABLE t (n INTEGER) STRICT")
-	assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT count(*) FROM sqlite_schema"), 1, "the second connection has opened another file")
-	files, _ := filepath.Glob(filepath.Join(folder, "*probe*"))
-	assert.LessOrEqual(t, len(files), 0, "left behind", files)
+
+	tables := storetest.QueryValue[int](t, db, "SELECT count(*) FROM sqlite_schema")
+	assert.Equal(t, tables, 1, "new connections must open the same file")
+	probes, _ := filepath.Glob(filepath.Join(dir, "*probe*"))
+	assert.Len(t, probes, 0, "Open must remove its probe file")
 }
 
-func TestOpenFails(t *testing.T) {
-	folder := t.TempDir()
-	text := filepath.Join(folder, "text.db")
+func TestOpenExplainsFileErrors(t *testing.T) {
+	dir := t.TempDir()
+	text := filepath.Join(dir, "text.db")
 	require.NoError(t, os.WriteFile(text, []byte(strings.Repeat("this is no database\n", 100)), 0o600))
 	type testCase struct{ path, want string }
-	tests := []testCase{
-		{filepath.Join(folder, "none", "x.db"), "does not exist: create it"},
-		{filepath.Join(text, "x.db"), "not a"},
-		{folder, "this is a directory, not a file"},
-		{text, "file is not a database"},
+	tests := map[string]testCase{
+		"missing directory": {path: filepath.Join(dir, "none", "x.db"), want: "does not exist: create it"},
+		"parent is a file":  {path: filepath.Join(text, "x.db"), want: "not a"},
+		"directory":         {path: dir, want: "this is a directory, not a file"},
+		"text file":         {path: text, want: "file is not a database"},
 	}
-	if dir := unwritableDir(t); dir != "" {
-		tests = append(tests, testCase{filepath.Join(dir, "x.db"), "the directory must be writable"})
+	if readOnly := unwritableDir(t); readOnly != "" {
+		tests["read-only"] = testCase{path: filepath.Join(readOnly, "x.db"), want: "the directory must be writable"}
 	}
-	for _, tt := range tests {
-		db, _, err := store.Open(t.Context(), "sqlite:"+tt.path)
-		if err == nil {
-			_ = db.Close()
-		}
-		require.ErrorContains(t, err, tt.want, tt.path)
-		assert.Contains(t, err.Error(), "sqlite:"+tt.path, tt.path)
-		if errors.Is(err, store.ErrURL) {
-			t.Errorf("Open(%s): matches ErrURL", tt.path)
-		}
+
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			err := openError(t.Context(), "sqlite:"+tt.path)
+
+			assert.ErrorContains(t, err, tt.want)
+			assert.ErrorContains(t, err, "sqlite:"+tt.path)
+			assert.NotErrorIs(t, err, store.ErrURL)
+		})
 	}
 }
 
@@ -160,22 +179,26 @@ func unwritableDir(t *testing.T) string {
 	return ""
 }
 
-// TestPrepareTouchesNothing: --print shows a migration and creates no file.
-func TestPrepareTouchesNothing(t *testing.T) {
+// The --print flag must show a migration without creating the database.
+func TestPrepareCreatesNoFile(t *testing.T) {
 	path := storetest.NewFile(t)
-	d, err := store.Parse("sqlite:" + path)
-	require.NoError(t, err)
-	db, err := d.Prepare()
+
+	db, err := requireParse(t, "sqlite:"+path).Prepare()
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
+
 	_, err = os.Stat(path)
-	assert.ErrorIs(t, err, os.ErrNotExist, "the file is there")
-	_, _, err = (store.Database{}).Open(t.Context())
-	assert.ErrorIs(t, err, store.ErrURL, "the zero database")
+	assert.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// TestOpenTogether: several connections open a new file at the same time, and all switch it to WAL mode.
-func TestOpenTogether(t *testing.T) {
+func TestOpenRejectsZeroDatabase(t *testing.T) {
+	_, _, err := (store.Database{}).Open(t.Context())
+
+	assert.ErrorIs(t, err, store.ErrURL)
+}
+
+// All connections race to switch the new file to WAL mode.
+func TestConcurrentOpensOfNewFileSucceed(t *testing.T) {
 	for range 10 {
 		path := storetest.NewFile(t)
 		var wg sync.WaitGroup
@@ -211,10 +234,12 @@ func TestPathAdvice(t *testing.T) {
 		"sqlite:///." + dir + "/existing.db": "",
 		"postgres://u@host/db":               "",
 	} {
-		d, err := store.Parse(url)
-		require.NoError(t, err)
-		got := d.PathAdvice()
-		assert.Contains(t, got, want, url)
-		assert.Equal(t, got == "", want == "", url)
+		advice := requireParse(t, url).PathAdvice()
+
+		if want == "" {
+			assert.Equal(t, advice, "", url)
+		} else {
+			assert.Contains(t, advice, want, url)
+		}
 	}
 }

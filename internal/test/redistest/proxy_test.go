@@ -2,153 +2,160 @@ package redistest
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func start(t *testing.T) (*Server, *Proxy, *Conn) {
+func setupProxy(t *testing.T) (*Server, *Proxy, *Conn) {
 	t.Helper()
-	s := Start(t)
-	p := NewProxy(t, s.Addr())
-	c := connTo(t, p.Addr())
-	ping(t, c)
-	return s, p, c
+	server := Start(t)
+	proxy := NewProxy(t, server.Addr())
+	conn := connTo(t, proxy.Addr())
+	ping(t, conn)
+	return server, proxy, conn
 }
 
-func ping(t *testing.T, c *Conn) {
+func ping(t *testing.T, conn *Conn) {
 	t.Helper()
-	if got, err := c.Do(t.Context(), "PING"); got != "PONG" || err != nil {
-		t.Fatalf("PING = %v, %v", got, err)
-	}
+	reply, err := conn.Do(t.Context(), "PING")
+	require.NoError(t, err)
+	require.Equal(t, reply, "PONG")
 }
 
-// silent checks that a call waits until its context ends.
-func silent(t *testing.T, c *Conn, args ...string) {
+// sendAsync sends a command in the background, and delivers its error.
+func sendAsync(t *testing.T, conn *Conn, args ...string) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := conn.Do(t.Context(), args...)
+		result <- err
+	}()
+	return result
+}
+
+// assertNoReply checks that a call blocks until its deadline.
+func assertNoReply(t *testing.T, conn *Conn, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	reply, err := c.Do(ctx, args...)
+	reply, err := conn.Do(ctx, args...)
 	assert.ErrorIs(t, err, context.DeadlineExceeded, args, reply)
 }
 
-func TestProxySwallow(t *testing.T) {
+func TestProxyDropsTraffic(t *testing.T) {
 	t.Parallel()
-	s, p, c := start(t)
-	p.DropTraffic()
-	silent(t, c, "SET", "key", "1") // on the existing connection
-	silent(t, c, "SET", "key", "1") // on a new one
-	got := s.Do(t, "GET", "key")
-	assert.Equal(t, got, nil, "the server got the request")
-	p.Heal()
-	ping(t, c)
+	server, proxy, conn := setupProxy(t)
+
+	proxy.DropTraffic()
+	assertNoReply(t, conn, "SET", "key", "1") // on the existing connection
+	assertNoReply(t, conn, "SET", "key", "1") // on a new one
+	assert.Equal(t, server.Do(t, "GET", "key"), nil, "no request may reach the server")
+
+	proxy.Heal()
+	ping(t, conn)
 }
 
-func TestProxySwallowReplies(t *testing.T) {
+func TestProxyDropsReplies(t *testing.T) {
 	t.Parallel()
-	s, p, c := start(t)
-	p.DropReplies()
-	errs := make(chan error, 2)
-	for range 2 { // on the existing connection, and on a new one
-		go func() {
-			_, err := c.Do(t.Context(), "INCR", "key")
-			errs <- err
-		}()
-	}
-	WaitFor(t, "both replies are lost", func() bool { return p.count((*link).isLossy) == 2 })
-	p.Heal()
-	if got := s.Do(t, "GET", "key"); got != "2" || <-errs == nil || <-errs == nil {
-		t.Errorf("key = %v; want that both requests arrive, and neither is answered", got)
-	}
-	ping(t, c)
+	server, proxy, conn := setupProxy(t)
+	proxy.DropReplies()
+
+	// One request uses the existing connection, and the other a new one.
+	first := sendAsync(t, conn, "INCR", "key")
+	second := sendAsync(t, conn, "INCR", "key")
+	WaitFor(t, "both replies are lost", func() bool { return proxy.count((*link).isLossy) == 2 })
+	proxy.Heal()
+
+	assert.Equal(t, server.Do(t, "GET", "key"), "2", "both requests must reach the server")
+	assert.Error(t, <-first)
+	assert.Error(t, <-second)
+	ping(t, conn)
 }
 
-// Heal closes the connections that have lost bytes, and no others.
-func TestProxyHeal(t *testing.T) {
+func TestProxyHealClosesOnlyConnectionsThatLostData(t *testing.T) {
 	t.Parallel()
-	_, p, untouched := start(t)
-	lossy := connTo(t, p.Addr())
+	_, proxy, untouched := setupProxy(t)
+	lossy := connTo(t, proxy.Addr())
 	ping(t, lossy)
-	p.DropTraffic()
-	err := make(chan error)
-	go func() {
-		_, e := lossy.Do(t.Context(), "PING")
-		err <- e
-	}()
-	WaitFor(t, "the request is lost", func() bool { return p.count((*link).isLossy) == 1 })
-	p.Heal()
-	if e := <-err; e == nil || errors.Is(e, context.Canceled) {
-		t.Errorf("the request that was lost: %v", e)
-	}
+	proxy.DropTraffic()
+	result := sendAsync(t, lossy, "PING")
+	WaitFor(t, "the request is lost", func() bool { return proxy.count((*link).isLossy) == 1 })
+
+	proxy.Heal()
+
+	err := <-result
+	assert.Error(t, err)
+	assert.NotErrorIs(t, err, context.Canceled)
+
 	before := maps.Clone(untouched.open)
 	ping(t, untouched)
-	if !maps.Equal(untouched.open, before) {
-		t.Error("the connection that has lost nothing was not kept")
-	}
+	assert.True(t, maps.Equal(untouched.open, before), "a connection that lost no data must stay open")
 }
 
-// The end of a connection doesn't pass through the hole either.
-func TestProxySwallowsTheEnd(t *testing.T) {
+func TestProxyHidesDisconnectWhileDroppingTraffic(t *testing.T) {
 	t.Parallel()
-	s, p, c := start(t)
-	p.DropTraffic()
-	s.Kill()
-	silent(t, c, "PING")
-	s.Restart()
-	p.Heal()
-	ping(t, connTo(t, p.Addr()))
+	server, proxy, conn := setupProxy(t)
+
+	proxy.DropTraffic()
+	server.Kill()
+	assertNoReply(t, conn, "PING")
+
+	server.Restart()
+	proxy.Heal()
+	ping(t, connTo(t, proxy.Addr()))
 }
 
-func TestProxyCutAll(t *testing.T) {
+func TestProxyResetsConnections(t *testing.T) {
 	t.Parallel()
-	s, p, c := start(t)
-	s.Pause()
-	err := make(chan error)
-	go func() {
-		_, e := c.Do(t.Context(), "PING")
-		err <- e
-	}()
-	p.ResetConnections()
-	assert.Error(t, <-err, "PING was answered")
-	s.Resume()
-	ping(t, c)
+	server, proxy, conn := setupProxy(t)
+	server.Pause()
+	result := sendAsync(t, conn, "PING")
+
+	proxy.ResetConnections()
+	assert.Error(t, <-result)
+
+	server.Resume()
+	ping(t, conn)
 }
 
-func TestProxyRefuseNew(t *testing.T) {
+func TestProxyRefusesOnlyNewConnections(t *testing.T) {
 	t.Parallel()
-	_, p, c := start(t)
-	p.RefuseNew(true)
-	ping(t, c) // makes the connection
-	other := connTo(t, p.Addr())
+	_, proxy, conn := setupProxy(t)
+
+	proxy.RefuseNew(true)
+	ping(t, conn) // the existing connection still works
+	other := connTo(t, proxy.Addr())
 	reply, err := other.Do(t.Context(), "PING")
 	assert.Error(t, err, "a new connection", reply)
-	p.RefuseNew(false)
+
+	proxy.RefuseNew(false)
 	ping(t, other)
 }
 
-func TestProxyDelay(t *testing.T) {
+func TestProxyDelaysBothDirections(t *testing.T) {
 	t.Parallel()
-	_, p, c := start(t)
-	const d = 30 * time.Millisecond
-	p.Delay(d)
+	_, proxy, conn := setupProxy(t)
+	const delay = 30 * time.Millisecond
+	proxy.Delay(delay)
+
 	begin := time.Now()
-	ping(t, c)
-	if took := time.Since(begin); took < 2*d {
-		t.Errorf("PING took %s, want %s each way", took, d)
-	}
+	ping(t, conn)
+
+	assert.GreaterOrEqual(t, time.Since(begin), 2*delay)
 }
 
-func TestProxyWithoutServer(t *testing.T) {
+func TestProxyClosesConnectionsIfServerIsDown(t *testing.T) {
 	t.Parallel()
-	s, p, c := start(t)
-	s.Kill()
-	reply, err := c.Do(t.Context(), "PING")
-	assert.Error(t, err, reply)
-	if reply, err := c.Do(t.Context(), "PING"); err == nil {
-		t.Errorf("PING on a new connection = %v", reply)
-	}
-	WaitFor(t, "no connection is left", func() bool { return p.count(func(*link) bool { return true }) == 0 })
+	server, proxy, conn := setupProxy(t)
+
+	server.Kill()
+
+	reply, err := conn.Do(t.Context(), "PING")
+	assert.Error(t, err, "on the existing connection", reply)
+	reply, err = conn.Do(t.Context(), "PING")
+	assert.Error(t, err, "on a new connection", reply)
+	WaitFor(t, "no connection is left", func() bool { return proxy.count(func(*link) bool { return true }) == 0 })
 }

@@ -2,109 +2,101 @@ package redistest
 
 import (
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestServerAnswers(t *testing.T) {
+func TestServerStartsWithArguments(t *testing.T) {
 	t.Parallel()
-	s := Start(t, Args("--maxmemory", "64mb"))
-	if got := s.Do(t, "PING"); got != "PONG" {
-		t.Errorf("PING = %v, want PONG", got)
-	}
-	if got := s.Do(t, "CONFIG", "GET", "maxmemory").([]any)[1]; got != "67108864" {
-		t.Errorf("maxmemory = %v, want 64 MiB", got)
-	}
-	got, want := s.URL(), "redis://"+s.Addr()
-	assert.Equal(t, got, want)
+	server := Start(t, Args("--maxmemory", "64mb"))
+
+	assert.Equal(t, server.Do(t, "PING"), "PONG")
+	assert.Equal(t, server.Do(t, "CONFIG", "GET", "maxmemory").([]any)[1], any(strconv.Itoa(64<<20)))
+	assert.Equal(t, server.URL(), "redis://"+server.Addr())
 }
 
-func TestServersAreApart(t *testing.T) {
+func TestServersAreIsolated(t *testing.T) {
 	t.Parallel()
 	a, b := Start(t), Start(t)
+
 	a.Do(t, "SET", "key", "a")
+
 	assert.Equal(t, b.Do(t, "GET", "key"), nil)
-	if a.Port() == b.Port() {
-		t.Errorf("both servers use port %d", a.Port())
-	}
+	assert.NotEqual(t, a.Port(), b.Port())
 }
 
 func TestServerWithPassword(t *testing.T) {
 	t.Parallel()
-	s := Start(t, Args("--requirepass", "secret"))
-	s.Do(t, "SET", "key", "value")
-	c := NewConn(s.Addr())
-	defer c.Close()
-	_, err := c.Do(t.Context(), "GET", "key")
+	server := Start(t, Args("--requirepass", "secret"))
+	server.Do(t, "SET", "key", "value")
+
+	_, err := connTo(t, server.Addr()).Do(t.Context(), "GET", "key")
+
 	assertReplyCode(t, err, "NOAUTH")
 }
 
 func TestServerWithTLS(t *testing.T) {
 	t.Parallel()
-	s := Start(t, TLS())
-	if got := s.Do(t, "PING"); got != "PONG" {
-		t.Errorf("PING = %v, want PONG", got)
-	}
-	if !strings.HasPrefix(s.URL(), "rediss://") {
-		t.Errorf("URL = %q", s.URL())
-	}
-	plain := NewConn(s.Addr())
-	defer plain.Close()
-	if reply, err := plain.Do(t.Context(), "PING"); err == nil {
-		t.Errorf("PING without TLS = %v", reply)
-	}
+	server := Start(t, TLS())
+
+	assert.Equal(t, server.Do(t, "PING"), "PONG")
+	assert.True(t, strings.HasPrefix(server.URL(), "rediss://"), "want a TLS URL", server.URL())
+
+	reply, err := connTo(t, server.Addr()).Do(t.Context(), "PING")
+	assert.Error(t, err, "a plaintext connection must fail", reply)
 }
 
-func TestServerRestart(t *testing.T) {
+func TestServerRestartsOnSamePort(t *testing.T) {
 	t.Parallel()
-	for name, persistent := range map[string]bool{"in memory": false, "with AOF": true} {
+	for name, tt := range map[string]struct {
+		options []Option
+		want    any
+	}{
+		"in memory": {want: nil},
+		"with AOF":  {options: []Option{Args("--appendonly", "yes", "--appendfsync", "always")}, want: "value"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var opts []Option
-			var want any
-			if persistent {
-				opts, want = append(opts, Args("--appendonly", "yes", "--appendfsync", "always")), "value"
+			server := Start(t, tt.options...)
+			server.Do(t, "SET", "key", "value")
+			port := server.Port()
+
+			server.Kill()
+			server.Kill() // does nothing
+
+			if _, err := reserve(port); runtime.GOOS == "linux" {
+				assert.Error(t, err, "the port must stay reserved while the server is down")
 			}
-			s := Start(t, opts...)
-			s.Do(t, "SET", "key", "value")
-			port := s.Port()
-			s.Kill()
-			s.Kill() // does nothing
-			if _, err := reserve(port); err == nil && runtime.GOOS == "linux" {
-				t.Error("another test can take the port of a server that is down")
-			}
-			c := NewConn(s.Addr())
-			defer c.Close()
-			if reply, err := c.Do(t.Context(), "PING"); err == nil {
-				t.Errorf("PING of a killed server = %v", reply)
-			}
-			s.Restart()
-			if s.Port() != port {
-				t.Errorf("the port went from %d to %d", port, s.Port())
-			}
-			if got := s.Do(t, "GET", "key"); got != want {
-				t.Errorf("after the restart GET = %v, want %v", got, want)
-			}
+			reply, err := connTo(t, server.Addr()).Do(t.Context(), "PING")
+			assert.Error(t, err, reply)
+
+			server.Restart()
+
+			assert.Equal(t, server.Port(), port)
+			assert.Equal(t, server.Do(t, "GET", "key"), tt.want)
 		})
 	}
 }
 
 func TestServerCountsCommands(t *testing.T) {
 	t.Parallel()
-	s := Start(t)
-	s.Do(t, "SET", "a", "1")
-	s.ResetStats(t)
-	s.Do(t, "SET", "a", "1")
-	s.Do(t, "SET", "b", "1")
-	got := s.Commands(t)
-	if got["set"] != 2 || got["config|resetstat"] != 1 || got["get"] != 0 {
-		t.Errorf("Commands = %v, want 2 set, 1 config|resetstat", got)
-	}
+	server := Start(t)
+	server.Do(t, "SET", "a", "1")
+
+	server.ResetStats(t)
+	server.Do(t, "SET", "a", "1")
+	server.Do(t, "SET", "b", "1")
+
+	counts := server.Commands(t)
+	assert.Equal(t, counts["set"], 2)
+	assert.Equal(t, counts["config|resetstat"], 1)
+	assert.Equal(t, counts["get"], 0)
 }
 
-// A fakeTB is a test that ends in its own way, and remembers how.
+// A fakeTB records a skip or a failure instead of reporting it.
 type fakeTB struct {
 	testing.TB
 	skipped, failed bool
@@ -114,19 +106,23 @@ func (f *fakeTB) Helper()               {}
 func (f *fakeTB) Skip(...any)           { f.skipped = true; runtime.Goexit() }
 func (f *fakeTB) Fatalf(string, ...any) { f.failed = true; runtime.Goexit() }
 
-func TestServerIsMissing(t *testing.T) {
+func TestMissingServerSkipsExceptInCI(t *testing.T) {
 	t.Setenv("LOCKKEEPER_REDIS_SERVER", "no-such-program")
 	for _, ci := range []string{"", "true"} {
-		t.Setenv("CI", ci)
-		f := &fakeTB{TB: t}
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			Start(f)
-		}()
-		<-done
-		want := ci == "true"
-		assert.Equal(t, f.failed, want, ci)
-		assert.NotEqual(t, f.skipped, want, ci)
+		t.Run("CI="+ci, func(t *testing.T) {
+			t.Setenv("CI", ci)
+			f := &fakeTB{TB: t}
+
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				Start(f)
+			}()
+			<-done
+
+			isCI := ci == "true"
+			assert.Equal(t, f.failed, isCI)
+			assert.Equal(t, f.skipped, !isCI)
+		})
 	}
 }
