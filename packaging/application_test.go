@@ -12,7 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// A liveApplication writes beside an operator's commands. Each write gives player 9 a point, and article 7 a view.
+// A liveApplication writes to Redis while an operator's commands run. Each write adds a point to player 9 and a view
+// to article 7.
 type liveApplication struct {
 	t         *testing.T
 	confirmed atomic.Int64
@@ -31,9 +32,11 @@ func (a *liveApplication) start(server *redistest.Server) {
 	a.t.Helper()
 	a.isStopped.Store(false)
 	a.writer.Go(func() {
-		ctx := context.Background() // a write that is cut short could not be counted
-		rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, DialTimeout: patience, ReadTimeout: patience})
+		ctx := context.Background() // the outcome of a canceled write would be unknown
+		options := &redis.Options{Addr: server.Addr(), MaxRetries: -1, DialTimeout: waitTimeout, ReadTimeout: waitTimeout}
+		rdb := redis.NewClient(options)
 		defer func() { _ = rdb.Close() }()
+
 		for !a.isStopped.Load() {
 			_, err := rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
 				p.HIncrBy(ctx, "player:9", "points", 1)
@@ -59,10 +62,10 @@ func (a *liveApplication) stop() {
 // count returns how many writes Redis has confirmed.
 func (a *liveApplication) count() int { return int(a.confirmed.Load()) }
 
-// awaitWrites returns the count after a write that has begun since the call.
+// awaitWrites waits for a write that starts after this call, and returns the count.
 func (a *liveApplication) awaitWrites() int {
 	a.t.Helper()
-	enough := a.count() + 2
+	enough := a.count() + 2 // one write may already be in flight
 	redistest.WaitFor(a.t, "the application writes", func() bool { return a.count() >= enough })
 	return a.count()
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// need skips a test under -short. It also skips it if one of these commands fails, except in CI.
-func need(t *testing.T, commands ...string) {
+// skipUnless skips the test under -short, or if one of the commands fails. In CI, that failure is fatal.
+func skipUnless(t *testing.T, commands ...string) {
 	t.Helper()
 	testcost.Long(t, "the installation, and the commands of the manual")
 	for _, command := range commands {
@@ -44,36 +44,40 @@ type user struct {
 // that for the address on GitHub: https://git-scm.com/docs/git-config, url.<base>.insteadOf.
 func newUser(t *testing.T) *user {
 	t.Helper()
-	need(t, inClone)
+	skipUnless(t, inClone)
 	dir := t.TempDir()
-	published, index := filepath.Join(dir, "github", "lockkeeper.git"), filepath.Join(dir, "index")
-	env := append(os.Environ(), "GIT_INDEX_FILE="+index,
+	published := filepath.Join(dir, "github", "lockkeeper.git")
+	env := append(os.Environ(), "GIT_INDEX_FILE="+filepath.Join(dir, "index"),
 		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@localhost", "GIT_AUTHOR_DATE=2026-01-02T03:04:05Z",
 		"GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@localhost", "GIT_COMMITTER_DATE=2026-01-02T03:04:05Z")
+
 	git := &user{t: t, dir: "..", env: env}
 	git.run("git clone --quiet --bare . " + published)
 	git.run("git read-tree HEAD && git add --all")
 	commit := git.run("git commit-tree -p HEAD -m published $(git write-tree)")
 	git.run("git push --quiet --force " + published + " " + strings.TrimSpace(commit) + ":refs/heads/main")
 	t.Cleanup(func() { // deletes Go's downloads of this commit; nothing else has its date
-		git.run("cd $(go env GOMODCACHE) && shopt -s nullglob && for f in {,cache/download/}github.com/lockkeeper/lockkeeper{,/@v/}*v0.0.0-20260102030405-*; do " +
+		git.run("cd $(go env GOMODCACHE) && shopt -s nullglob && " +
+			"for f in {,cache/download/}github.com/lockkeeper/lockkeeper{,/@v/}*v0.0.0-20260102030405-*; do " +
 			"chmod -R u+w $f && rm -r $f; done")
 	})
 
 	home := filepath.Join(dir, "go")
 	return &user{t: t, dir: dir, env: append(os.Environ(),
-		"GOFLAGS=-buildvcs=auto -trimpath", "CGO_ENABLED=", "GOPRIVATE=github.com/lockkeeper", "GOPATH="+home, "GOMODCACHE="+strings.TrimSpace(git.run("go env GOMODCACHE")),
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+filepath.Dir(published)+"/.insteadOf", "GIT_CONFIG_VALUE_0=https://github.com/lockkeeper/")}
+		"GOFLAGS=-buildvcs=auto -trimpath", "CGO_ENABLED=", "GOPRIVATE=github.com/lockkeeper",
+		"GOPATH="+home, "GOMODCACHE="+strings.TrimSpace(git.run("go env GOMODCACHE")),
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+filepath.Dir(published)+"/.insteadOf",
+		"GIT_CONFIG_VALUE_0=https://github.com/lockkeeper/")}
 }
 
-// run runs commands in the user's folder, and returns their output.
+// run runs commands in the user's directory, and returns their output.
 func (u *user) run(commands string) string {
 	u.t.Helper()
-	ctx := context.WithoutCancel(u.t.Context()) // clean-ups call it too, when the test's context has ended
+	ctx := context.WithoutCancel(u.t.Context()) // cleanups call this after the test's context is canceled
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", commands)
 	cmd.Dir, cmd.Env = u.dir, u.env
 	out, err := cmd.CombinedOutput()
-	require.NoError(u.t, err, commands, out)
+	require.NoError(u.t, err, commands, string(out))
 	return string(out)
 }
 
@@ -83,11 +87,13 @@ func TestRootPackageNeedsNothingElse(t *testing.T) {
 	u := newUser(t)
 	program := "package main\n\nimport _ \"github.com/lockkeeper/lockkeeper\"\n\nfunc main() {}\n"
 	require.NoError(t, os.WriteFile(filepath.Join(u.dir, "main.go"), []byte(program), 0o600))
-	u.env = append(u.env, "GOPROXY=off", "GOMODCACHE="+filepath.Join(u.dir, "modules"), "GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0")
+	emptyCache := filepath.Join(u.dir, "modules")
+	u.env = append(u.env, "GOPROXY=off", "GOMODCACHE="+emptyCache, "GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0")
+
 	u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper@main && go build .")
 }
 
-// oldService is the go.mod of a service whose versions go get must leave alone. Raise one only for a hole that
+// oldService is the go.mod of a service whose versions go get must leave alone. Raise one only for a vulnerability that
 // Lockkeeper reaches or a feature that it needs, and name the reason in Lockkeeper's go.mod.
 const oldService = `module example.com/service
 
@@ -113,19 +119,18 @@ require (
 )
 `
 
-// Adding Lockkeeper with all its adapters changes no version that a service has, directly or indirectly, and not its
-// version of Go.
+// Adding Lockkeeper and all its adapters changes neither a service's Go version nor any direct or indirect dependency.
 func TestGoGetUpgradesNothing(t *testing.T) {
 	u := newUser(t)
 	require.NoError(t, os.WriteFile(filepath.Join(u.dir, "go.mod"), []byte(oldService), 0o600))
 	const versions = "go list -mod=mod -m -f '{{.Path}} {{.Version}}' go all 2>/dev/null"
 	before := u.run(versions)
+
 	u.run("go get github.com/lockkeeper/lockkeeper/adapters/{goredisconn,rueidisconn,redigoconn,gocronlock,otellockkeeper}@main")
+
 	after := u.run(versions)
 	for line := range strings.Lines(before) {
-		if !strings.Contains("\n"+after, "\n"+line) {
-			t.Errorf("go get has replaced %s", strings.TrimSpace(line))
-		}
+		assert.Contains(t, "\n"+after, "\n"+line, "go get must keep this version")
 	}
 }
 
@@ -144,9 +149,8 @@ import (
 func TestDocumentedReplaceKeepsPgx(t *testing.T) {
 	u := newUser(t)
 	directive := pgxReplaceIn(t, "docs/guides/moving.md")
-	if other := pgxReplaceIn(t, "docs/operations/upgrade.md"); other != directive {
-		t.Errorf("the migration guide has %q, but the upgrade page has %q", directive, other)
-	}
+	assert.Equal(t, pgxReplaceIn(t, "docs/operations/upgrade.md"), directive, "both pages must agree")
+
 	goMod := "module example.com/service\n\ngo 1.25.0\n\nrequire github.com/pashagolub/pgxmock/v4 v4.9.0\n\n" + directive + "\n"
 	for name, text := range map[string]string{"go.mod": goMod, "service.go": serviceWithPgxmock} {
 		require.NoError(t, os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600))
@@ -155,7 +159,7 @@ func TestDocumentedReplaceKeepsPgx(t *testing.T) {
 	u.run("go get github.com/lockkeeper/lockkeeper@main && go build -mod=mod .")
 
 	out := u.run("go mod edit -dropreplace github.com/jackc/pgx/v5 && ! go build -mod=mod .")
-	assert.Contains(t, out, "does not implement pgx.", "without the directive, the build fails for another reason")
+	assert.Contains(t, out, "does not implement pgx.", "without the directive, the build must fail because of pgx")
 }
 
 // pgxReplaceIn returns the replace directive for pgx that a page shows.
@@ -166,19 +170,25 @@ func pgxReplaceIn(t *testing.T, page string) string {
 	return regexp.MustCompile("replace github.com/jackc/pgx/v5 [^`\n]+").FindString(string(text))
 }
 
-// The former path of an adapter can be fetched by itself, and names the new path.
-func TestFormerPath(t *testing.T) {
+func TestFormerAdapterPathBuildsAndIsDeprecated(t *testing.T) {
 	u := newUser(t)
-	out := u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper/goredisconn@main && CGO_ENABLED=0 go build github.com/lockkeeper/lockkeeper/goredisconn")
+	const formerPath = "github.com/lockkeeper/lockkeeper/goredisconn"
+	u.run("go mod init example.com/empty")
+
+	out := u.run("go get " + formerPath + "@main && CGO_ENABLED=0 go build " + formerPath)
+
 	assert.Contains(t, out, "is deprecated: use github.com/lockkeeper/lockkeeper/adapters/goredisconn")
 }
 
-// A source archive from GitHub tells the binary that is built from it its commit.
-func TestSourceArchive(t *testing.T) {
+// A binary built from a GitHub source archive gets its commit from commit.txt.
+func TestSourceArchiveRecordsCommit(t *testing.T) {
 	u := newUser(t)
-	commit := u.run("git -c advice.detachedHead=false clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && git rev-parse HEAD")
-	archived := u.run("git -C lockkeeper archive HEAD cmd/lockkeeper/internal/cli/commit.txt | tar --extract --to-stdout")
-	if !strings.HasPrefix(archived, strings.TrimSpace(commit)+" 2026-") {
-		t.Errorf("commit.txt of %s has %q", commit, archived)
+	u.run("git -c advice.detachedHead=false clone --quiet https://github.com/lockkeeper/lockkeeper")
+	commit := strings.TrimSpace(u.run("git -C lockkeeper rev-parse HEAD"))
+
+	got := u.run("git -C lockkeeper archive HEAD cmd/lockkeeper/internal/cli/commit.txt | tar --extract --to-stdout")
+
+	if want := commit + " 2026-"; !strings.HasPrefix(got, want) {
+		t.Errorf("got %q in commit.txt, want the prefix %q", got, want)
 	}
 }

@@ -12,14 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
-// ownMachine runs a program with its own network, /etc, /opt and /usr. The host names of the documents
-// lead to it, their ports are free, and the program's changes there disappear with it.
-const ownMachine = `set -e
+// namespaceScript runs a program with a private network, /etc, /opt and /usr. The manual's hostnames resolve to
+// localhost, its ports are free, and changes to those directories are discarded on exit.
+const namespaceScript = `set -e
 ip link set lo up
 mount -t tmpfs tmpfs /mnt
 for folder in etc opt usr; do
@@ -29,25 +30,27 @@ done
 echo '127.0.0.1 localhost redis.example.com db.example.com db' >/etc/hosts
 exec "$@"`
 
-// isOwnMachine is set for the test that runs there.
-const isOwnMachine = "LOCKKEEPER_TEST_OWN_MACHINE"
+// envInNamespaces is set for a test that runs in those namespaces.
+const envInNamespaces = "LOCKKEEPER_TEST_OWN_MACHINE"
 
-// onOwnMachine runs the current test again, on a machine of its own. It returns false if that is
-// forbidden, as in many containers, or if the test already runs there.
-func onOwnMachine(t *testing.T, pattern string) bool {
+// rerunInNamespaces runs the matching tests in new namespaces. It returns false if that is forbidden, as in many
+// containers, or if the test is already running there.
+func rerunInNamespaces(t *testing.T, pattern string) bool {
 	t.Helper()
-	args := []string{"--net", "--mount", "bash", "-c", ownMachine, "bash"}
-	if os.Getenv(isOwnMachine) != "" {
+	args := []string{"--net", "--mount", "bash", "-c", namespaceScript, "bash"}
+	if os.Getenv(envInNamespaces) != "" {
 		return false
 	}
 	if out, err := exec.Command("unshare", append(args, "true")...).CombinedOutput(); err != nil {
-		t.Logf("with other ports and folders than the documents: unshare: %v %s", err, out)
+		t.Logf("substituting the manual's ports and directories: unshare: %v %s", err, out)
 		return false
 	}
+
 	cmd := exec.CommandContext(t.Context(), "unshare", append(args, os.Args[0], "-test.v", "-test.run="+pattern)...)
-	cmd.Env = append(os.Environ(), isOwnMachine+"=1")
+	cmd.Env = append(os.Environ(), envInNamespaces+"=1")
 	out, err := cmd.CombinedOutput()
-	if t.Logf("%s", out); err != nil {
+	t.Logf("%s", out)
+	if err != nil {
 		t.Error(err)
 	} else if strings.Contains(string(out), "\n--- SKIP") {
 		t.SkipNow()
@@ -55,71 +58,79 @@ func onOwnMachine(t *testing.T, pattern string) bool {
 	return true
 }
 
-// A machine has what the documents expect: servers, programs and folders.
+// A machine has what the documents expect: servers, programs and directories.
 type machine struct {
 	*user
 	redis    *redistest.Server
 	database *sqltest.Server
-	// as maps the addresses and folders of the documents to those of the test. It is empty on a machine
-	// of its own.
-	as *strings.Replacer
+	// localize replaces the manual's addresses and directories with the test's. In private namespaces it does nothing.
+	localize *strings.Replacer
 }
 
 func newMachine(t *testing.T) *machine {
 	t.Helper()
 	u := newUser(t)
 	bin := filepath.Join(u.dir, "bin")
-	m := &machine{user: u, as: strings.NewReplacer()}
+	m := &machine{user: u, localize: strings.NewReplacer()}
+
 	var database *sqltest.Server
-	if os.Getenv(isOwnMachine) != "" {
+	if os.Getenv(envInNamespaces) != "" {
 		m.redis = redistest.Start(t, redistest.Port(6379))
 		database = sqltest.Start(t, sqltest.Postgres, sqltest.Port(5432))
 		// There is no network: the modules that the tests need have already been downloaded.
-		u.env = append(u.env, "GOSUMDB=off", "GOPROXY=file://"+strings.TrimSpace(u.run("go env GOMODCACHE"))+"/cache/download")
+		cache := strings.TrimSpace(u.run("go env GOMODCACHE"))
+		u.env = append(u.env, "GOSUMDB=off", "GOPROXY=file://"+cache+"/cache/download")
 	} else {
 		m.redis = redistest.Start(t)
 		database = sqltest.Start(t, sqltest.Postgres)
+
 		root := filepath.Join(u.dir, "root")
 		pairs := []string{"db.example.com:5432", database.Addr(), "-h db.example.com", "-h 127.0.0.1"}
 		for _, address := range []string{"redis.example.com:6379", "localhost:6379", "db:6379"} {
 			pairs = append(pairs, address, m.redis.Addr())
 		}
 		pairs = append(pairs, "redis.example.com 6379", "127.0.0.1 "+strconv.Itoa(m.redis.Port()))
-		for _, folder := range []string{"/etc/bash_completion.d", "/etc/lockkeeper", "/etc/systemd/system", "/opt/", "/usr/bin/report", "/usr/bin/backup", "/usr/local/"} {
+		for _, folder := range []string{
+			"/etc/bash_completion.d", "/etc/lockkeeper", "/etc/systemd/system", "/opt/", "/usr/bin/report",
+			"/usr/bin/backup", "/usr/local/",
+		} {
 			pairs = append(pairs, folder, root+folder)
 		}
-		m.as = strings.NewReplacer(pairs...)
-		m.script(filepath.Join(bin, "redis-cli"), fmt.Sprintf(`exec /usr/bin/redis-cli -p %d "$@"`, m.redis.Port()))
+		m.localize = strings.NewReplacer(pairs...)
+		m.writeScript(filepath.Join(bin, "redis-cli"), fmt.Sprintf(`exec /usr/bin/redis-cli -p %d "$@"`, m.redis.Port()))
 	}
 	m.database = database
-	m.script(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
+
+	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
 	for _, path := range []string{"/usr/bin/report", "/usr/bin/backup", "/opt/report/run.sh"} {
-		m.script(m.as.Replace(path), "echo reported")
+		m.writeScript(m.localize.Replace(path), "echo reported")
 	}
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
-		require.NoError(t, os.MkdirAll(m.as.Replace(folder), 0o755))
+		require.NoError(t, os.MkdirAll(m.localize.Replace(folder), 0o755))
 	}
+
 	// The README installs the program; other pages expect it in PATH.
-	err := os.Symlink(filepath.Join(u.dir, "go", "bin", "lockkeeper"), m.as.Replace("/usr/local/bin/lockkeeper"))
+	err := os.Symlink(filepath.Join(u.dir, "go", "bin", "lockkeeper"), m.localize.Replace("/usr/local/bin/lockkeeper"))
 	require.NoError(t, err)
-	u.env = append(u.env, "PATH="+m.as.Replace("/usr/local/bin:")+bin+":"+os.Getenv("PATH"), "PGPORT="+strconv.Itoa(database.Port()))
+	path := m.localize.Replace("/usr/local/bin:") + bin + ":" + os.Getenv("PATH")
+	u.env = append(u.env, "PATH="+path, "PGPORT="+strconv.Itoa(database.Port()))
 	return m
 }
 
-// script writes an executable script.
-func (m *machine) script(path, text string) {
+// writeScript writes an executable script.
+func (m *machine) writeScript(path, text string) {
 	m.t.Helper()
 	require.NoError(m.t, os.MkdirAll(filepath.Dir(path), 0o755))
 	require.NoError(m.t, os.WriteFile(path, []byte("#!/bin/sh\n"+text+"\n"), 0o755))
 }
 
-// A shell runs one statement after the other, like a reader who copies them from a page: variables, the
-// folder and the exit code stay for the next one.
+// A shell runs statements one at a time, as if they were pasted from a page. Variables, the working directory and
+// the exit code carry over.
 type shell struct {
 	t        *testing.T
 	dir      string // for its statements and their output
 	input    *os.File
-	answers  *bufio.Reader
+	replies  *bufio.Reader
 	pipe     *os.File
 	started  int
 	services []*service
@@ -143,14 +154,16 @@ func newShell(t *testing.T, dir string, env []string) *shell {
 	require.NoError(t, err)
 	pipe, answer, err := os.Pipe()
 	require.NoError(t, err)
+
 	cmd := exec.Command("bash", "-c", shellLoop)
 	cmd.Dir, cmd.Env, cmd.ExtraFiles = dir, env, []*os.File{read, answer}
 	require.NoError(t, cmd.Start())
 	_, _ = read.Close(), answer.Close() // the shell has its own
-	s := &shell{t: t, dir: t.TempDir(), input: run, pipe: pipe, answers: bufio.NewReader(pipe)}
+
+	s := &shell{t: t, dir: t.TempDir(), input: run, pipe: pipe, replies: bufio.NewReader(pipe)}
 	t.Cleanup(func() {
 		_ = run.Close() // this ends the shell
-		timer := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+		timer := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 		defer timer.Stop()
 		_ = cmd.Wait() // returns the code of its last command
 		_ = pipe.Close()
@@ -158,40 +171,40 @@ func newShell(t *testing.T, dir string, env []string) *shell {
 	return s
 }
 
-// Limits for a busy machine. A statement may build the program; nothing else takes minutes.
+// These timeouts allow for a busy host. A statement may build the program; nothing else takes minutes.
 const (
 	statementTimeout = 10 * time.Minute
-	patience         = 2 * time.Minute
+	waitTimeout      = 2 * time.Minute
 )
 
-// start gives the shell a statement, and returns its first answer: an exit code, or the process ID of a
-// service.
+// start sends a statement to the shell. The reply is its exit code or, for a service, its process ID.
 func (s *shell) start(statement, kind string) (file string, answer int) {
 	s.t.Helper()
 	s.started++
 	file = filepath.Join(s.dir, strconv.Itoa(s.started)+kind)
 	require.NoError(s.t, os.WriteFile(file, []byte(statement), 0o600))
+
 	_ = s.pipe.SetReadDeadline(time.Now().Add(statementTimeout)) // a pipe can have a deadline
 	_, err := fmt.Fprintln(s.input, file)
-	line, err2 := s.answers.ReadString('\n')
-	answer, err3 := strconv.Atoi(strings.TrimSpace(line))
-	if err != nil || err2 != nil || err3 != nil {
-		s.t.Fatalf("%s\n%v, %v, %v, after\n%s", statement, err, err2, err3, output(file))
-	}
+	require.NoError(s.t, err, statement)
+	line, err := s.replies.ReadString('\n')
+	require.NoError(s.t, err, statement, output(file))
+	answer, err = strconv.Atoi(strings.TrimSpace(line))
+	require.NoError(s.t, err, statement, output(file))
 	return file, answer
 }
 
-// do runs a statement, and returns its output and exit code.
-func (s *shell) do(statement string) (out string, code int) {
+// run runs a statement, and returns its output and exit code.
+func (s *shell) run(statement string) (out string, code int) {
 	s.t.Helper()
 	file, code := s.start(statement, "")
 	return output(file), code
 }
 
-// must runs a statement that has to succeed.
-func (s *shell) must(statement string) string {
+// mustRun runs a statement that has to succeed.
+func (s *shell) mustRun(statement string) string {
 	s.t.Helper()
-	out, code := s.do(statement)
+	out, code := s.run(statement)
 	require.Equal(s.t, code, 0, statement, out)
 	return out
 }
@@ -207,57 +220,59 @@ type service struct {
 	pid             int
 }
 
-// serve starts a statement that does not end by itself, as many times as wanted, and returns when one
-// of them has printed that it works.
-func (s *shell) serve(statement, works string, times int) {
+// serve starts several instances of a service, and waits until one of them prints readyText.
+func (s *shell) serve(statement, readyText string, times int) {
 	s.t.Helper()
 	for range times {
 		file, pid := s.start(statement, ".service")
-		s.services = append(s.services, &service{statement, file, pid})
+		s.services = append(s.services, &service{statement: statement, file: file, pid: pid})
 	}
+
 	started := s.services[len(s.services)-times:]
-	s.until(statement+" works", func() bool {
-		working := false
+	s.waitFor(statement+" is ready", func() bool {
+		ready := false
 		for _, service := range started {
 			if _, err := os.Stat(service.file + ".status"); err == nil {
-				s.t.Fatalf("%s\nhas ended:\n%s", statement, output(service.file))
+				s.t.Fatalf("%s\nexited unexpectedly:\n%s", statement, output(service.file))
 			}
 			if output(service.file) == "" { // it may not handle signals yet
 				return false
 			}
-			working = working || strings.Contains(output(service.file), works)
+			ready = ready || strings.Contains(output(service.file), readyText)
 		}
-		return working
+		return ready
 	})
 }
 
-// until waits until a condition holds.
-func (s *shell) until(what string, cond func() bool) {
+// waitFor waits until a condition holds.
+func (s *shell) waitFor(what string, cond func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); !cond(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !cond(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.t.Fatalf("%s: not true after %s", what, patience)
+			s.t.Fatalf("%s: not true after %s", what, waitTimeout)
 		}
 	}
 }
 
-// stop ends all services like Ctrl-C, the last one first.
+// stop interrupts all services as Ctrl-C would, and checks their exit codes.
 func (s *shell) stop() {
 	s.t.Helper()
 	for _, service := range s.services {
-		if err := syscall.Kill(-service.pid, syscall.SIGINT); err != nil {
-			s.t.Errorf("%s: %v", service.statement, err)
-		}
+		assert.NoError(s.t, syscall.Kill(-service.pid, syscall.SIGINT), service.statement)
 	}
+
 	for _, service := range s.services {
 		var status []byte
-		s.until(service.statement+" ends", func() bool {
+		s.waitFor(service.statement+" ends", func() bool {
 			status, _ = os.ReadFile(service.file + ".status") // the file may not exist yet
 			return len(status) > 0
 		})
+
 		// In a pipe, Ctrl-C also ends the reader, with exit code 130.
-		if code := strings.TrimSpace(string(status)); code != "0" && !(code == "130" && strings.Contains(service.statement, " | ")) {
-			s.t.Errorf("%s\nexit code %s after Ctrl-C\n%s", service.statement, status, output(service.file))
+		code := strings.TrimSpace(string(status))
+		isInterruptedPipe := code == "130" && strings.Contains(service.statement, " | ")
+		if !isInterruptedPipe {
+			assert.Equal(s.t, code, "0", "exit code after Ctrl-C", service.statement, output(service.file))
 		}
 	}
 	s.services = nil

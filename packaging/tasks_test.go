@@ -9,17 +9,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
-// taskPages have steps for an operator, which make sense only in a certain situation.
+// taskPages are runbooks: each section applies only in a particular situation.
 var taskPages = []string{"docs/operations/flush.md", "docs/operations/maintenance.md"}
 
-// tasks has a function for each section of these pages that has commands, and for the recipes that are only words. It causes
-// the situation, does what the section says in words, runs the section's blocks in between, and checks the result. The
-// application keeps writing meanwhile, unless the section stops it, and the rows must have what it has counted.
+// tasks has a function for each runbook section that has commands or describes a procedure. It sets up the situation,
+// follows the prose, runs the section's code blocks, and checks the result. The application keeps writing unless the
+// section stops it, and the rows must match its count.
 var tasks = map[string]func(*task){
 	"Running a flush":                               controlJob,
 	"When Redis loses its data":                     refillRedis,
@@ -46,86 +47,89 @@ type task struct {
 }
 
 // followTasks runs each section of a page with new data.
-func followTasks(t *testing.T, m *machine, u used, files map[string]string, blocks []block) {
+func followTasks(t *testing.T, m *machine, u usedKeys, files map[string]string, blocks []block) {
 	page := blocks[0].page
 	text, err := os.ReadFile(filepath.Join("..", page))
 	require.NoError(t, err)
+
 	for _, match := range heading.FindAllStringSubmatch(string(text), -1) {
-		name, follow := match[1], tasks[match[1]]
+		name := match[1]
+		follow := tasks[name]
 		section := slices.DeleteFunc(slices.Clone(blocks), func(b block) bool { return b.heading != name })
 		if follow == nil && len(section) == 0 {
 			continue
 		}
 		u[name] = true
 		t.Run(name, func(t *testing.T) {
-			if follow == nil {
-				t.Fatal("the table tasks lacks this section")
-			}
+			require.True(t, follow != nil, "add this section to the tasks table")
 			k := &task{reader: newReader(t, m, u, files, page), blocks: section}
 			t.Cleanup(k.stop)
 			k.createData()
 			k.app = newLiveApplication(t)
 			k.app.start(m.redis)
+
 			follow(k)
-			if len(k.blocks) > 0 {
-				t.Errorf("this block has not run:\n%s", k.blocks[0].text)
-			}
+
+			assert.Len(t, k.blocks, 0, "every block of the section must run")
 		})
 	}
 }
 
-// createData makes a player and an article, which no worker has seen yet. The application leaves that player alone.
+// createData creates a player and an article, which no worker has seen yet. The application leaves that player alone.
 func (k *task) createData() {
 	k.Helper()
-	k.forgetJobs()
-	k.must("export LOCKKEEPER_DATABASE_PASSWORD=secret && rm -f *.db*")
-	k.must(`sed -i -e '/^interval:/d' -e '1i ttl: 1h\ninterval: 100ms' players.yaml views.yaml`) // a busy machine must not end a worker's term
-	k.must("sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)'")
+	k.dropTables()
+	k.mustRun("export LOCKKEEPER_DATABASE_PASSWORD=secret && rm -f *.db*")
+	// The long TTL keeps a worker from losing its lease on a busy host.
+	k.mustRun(`sed -i -e '/^interval:/d' -e '1i ttl: 1h\ninterval: 100ms' players.yaml views.yaml`)
+	k.sqlite("CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)")
 	k.redis("HSET player:7 name Ann points 12")
 }
 
-// next runs the next block, and returns its output. Only the statements that begin like one of failing must fail.
-func (k *task) next(failing ...string) (out string) {
+// runNextBlock runs the section's next block and returns its output. Statements that start with one of the failing
+// prefixes must fail, and all others must succeed.
+func (k *task) runNextBlock(failing ...string) (out string) {
 	k.Helper()
-	if len(k.blocks) == 0 {
-		k.Fatal("the section has no further block")
-	}
-	text := k.machine.as.Replace(k.blocks[0].text)
+	require.Greater(k, len(k.blocks), 0, "the section has no more blocks")
+	text := k.machine.localize.Replace(k.blocks[0].text)
 	k.blocks = k.blocks[1:]
+
 	for _, statement := range statements(text) {
-		if works, ok := k.used.find(services, statement); ok {
-			k.serve(statement, works, 1)
+		if readyText, ok := k.used.find(services, statement); ok {
+			k.serve(statement, readyText, 1)
 			continue
 		}
-		mustFail := slices.ContainsFunc(failing, func(beginning string) bool { return strings.HasPrefix(statement, beginning) })
-		printed, code := k.do(statement)
-		if (code != 0) != mustFail {
-			k.Fatalf("%s\nexit code %d\n%s", statement, code, printed)
+
+		printed, code := k.run(statement)
+		if hasAnyPrefix(statement, failing) {
+			require.NotEqual(k, code, 0, statement, printed)
+		} else {
+			require.Equal(k, code, 0, statement, printed)
 		}
 		out += printed
 	}
 	return out
 }
 
-// start starts a worker for the file of a job.
-func (k *task) start(job string) {
+// startWorker starts a worker for a job's config file.
+func (k *task) startWorker(job string) {
 	k.Helper()
 	k.serve("lockkeeper flush run --migrate -f "+job+".yaml", "", 1)
 }
 
-// work starts a worker, and waits until it has written what Redis has.
-func (k *task) work(job string) {
+// startAndDrain starts a worker, and waits until it has flushed all pending changes.
+func (k *task) startAndDrain(job string) {
 	k.Helper()
-	k.serve("lockkeeper flush run --migrate -f "+job+".yaml", "epoch=", 1)
+	k.serve("lockkeeper flush run --migrate -f "+job+".yaml", workerReady, 1)
 	k.drain(job)
 }
 
 func (k *task) drain(job string) {
 	k.Helper()
-	k.must("lockkeeper flush drain -f " + job + ".yaml")
+	k.mustRun("lockkeeper flush drain -f " + job + ".yaml")
 }
 
-// awaitState waits until the status of a job has a text.
+// awaitState waits until a job's status contains state.
 func (k *task) awaitState(job, state string) {
 	k.Helper()
 	out := ""
@@ -134,46 +138,26 @@ func (k *task) awaitState(job, state string) {
 			k.Log(out)
 		}
 	}()
-	k.until("status says "+state, func() bool {
-		out, _ = k.do("lockkeeper flush status -f " + job + ".yaml") // fails while a server is down
+	k.waitFor("status says "+state, func() bool {
+		out, _ = k.run("lockkeeper flush status -f " + job + ".yaml") // fails while a server is down
 		return strings.Contains(out, state)
 	})
 }
 
 func (k *task) redis(command string) string {
 	k.Helper()
-	return strings.TrimSpace(k.must("redis-cli -u $LOCKKEEPER_REDIS " + command))
+	return strings.TrimSpace(k.mustRun("redis-cli -u $LOCKKEEPER_REDIS " + command))
 }
 
 func (k *task) postgres(query string) string {
 	k.Helper()
-	return strings.TrimSpace(k.must(fmt.Sprintf(`psql -At "${LOCKKEEPER_DATABASE:-postgres://flusher@127.0.0.1/game}" -c %q`, query)))
+	const url = "${LOCKKEEPER_DATABASE:-postgres://flusher@127.0.0.1/game}"
+	return strings.TrimSpace(k.mustRun(fmt.Sprintf(`psql -At "%s" -c %q`, url, query)))
 }
 
 func (k *task) sqlite(query string) string {
 	k.Helper()
-	return strings.TrimSpace(k.must(fmt.Sprintf("sqlite3 -cmd '.timeout 120000' blog.db %q", query)))
-}
-
-func (k *task) wantEqual(got, want string) {
-	k.Helper()
-	if got != want {
-		k.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func (k *task) wantIn(out, want string) {
-	k.Helper()
-	if !strings.Contains(out, want) {
-		k.Errorf("%q is missing in\n%s", want, out)
-	}
-}
-
-func (k *task) wantNotIn(out, unwanted string) {
-	k.Helper()
-	if strings.Contains(out, unwanted) {
-		k.Errorf("%q is in\n%s", unwanted, out)
-	}
+	return strings.TrimSpace(k.mustRun(fmt.Sprintf("sqlite3 -cmd '.timeout 120000' blog.db %q", query)))
 }
 
 const (
@@ -181,12 +165,10 @@ const (
 	viewsQuery  = "SELECT views - 1000 FROM articles WHERE id = 7"
 )
 
-func (k *task) number(text string) int {
+func (k *task) atoi(text string) int {
 	k.Helper()
 	n, err := strconv.Atoi(text)
-	if err != nil {
-		k.Fatal(err)
-	}
+	require.NoError(k, err)
 	return n
 }
 
@@ -201,230 +183,262 @@ func (k *task) finish(jobs ...string) int {
 	return k.app.count()
 }
 
-func (k *task) wantCount(got string, want int) {
+func (k *task) assertCount(got string, want int) {
 	k.Helper()
-	k.wantEqual(got, strconv.Itoa(want))
+	assert.Equal(k, got, strconv.Itoa(want))
 }
 
 // controlJob also runs the commands of the section's table, and replaces a worker as a deploy does.
 func controlJob(k *task) {
 	k.countInPostgres()
-	k.work("players")
+	k.startAndDrain("players")
 	k.awaitState("players", "OK")
-	k.wantIn(k.next(), "players")
-	k.start("players")
+	assert.Contains(k, k.runNextBlock(), "players")
+
+	k.startWorker("players")
 	for _, command := range []string{"plan", "pause --reason test", "resume", "now", "resync", "step-down --timeout 2m"} {
-		k.must("lockkeeper flush " + command + " -f players.yaml")
+		k.mustRun("lockkeeper flush " + command + " -f players.yaml")
 	}
+
 	k.stop()
 	earlier := k.app.awaitWrites()
-	k.work("players")
-	if points, views := k.number(k.postgres(pointsQuery)), k.number(k.postgres(viewsQuery)); min(points, views) < earlier {
-		k.Errorf("after the drain, the rows have %d points and %d views of the %d from before", points, views, earlier)
-	}
-	k.wantAllInPostgres(0)
+	k.startAndDrain("players")
+
+	// The drain includes every write from before it started.
+	assert.GreaterOrEqual(k, k.atoi(k.postgres(pointsQuery)), earlier)
+	assert.GreaterOrEqual(k, k.atoi(k.postgres(viewsQuery)), earlier)
+	k.assertTotals(0)
 }
 
-// wantAllInPostgres ends a task that has called countInPostgres.
-func (k *task) wantAllInPostgres(lostViews int) {
+// assertTotals stops the application and checks both totals. It requires countInPostgres.
+func (k *task) assertTotals(lostViews int) {
 	k.Helper()
 	count := k.finish("players")
-	k.wantCount(k.postgres(pointsQuery), count)
-	k.wantCount(k.postgres(viewsQuery), count-lostViews)
+	k.assertCount(k.postgres(pointsQuery), count)
+	k.assertCount(k.postgres(viewsQuery), count-lostViews)
 }
 
-// crashRedis restarts Redis from a snapshot, which save makes. No change is on its way, so the count that it returns
-// is what the rows have.
+// crashRedis restarts Redis from the snapshot that save creates. It drains the jobs first, so the count that it
+// returns matches the rows.
 func (k *task) crashRedis(save func(), jobs ...string) (written int) {
 	k.Helper()
 	written = k.finish(jobs...)
 	k.stop()
+
 	save()
 	k.machine.redis.Restart()
-	k.must("rm " + k.machine.redis.Dir() + "/dump.rdb") // later restarts are to be empty
+	k.mustRun("rm " + k.machine.redis.Dir() + "/dump.rdb") // later restarts must start empty
+
 	k.app.start(k.machine.redis)
 	for _, job := range jobs {
 		k.redis("DEL 'lockkeeper:flush:{" + job + "}'") // a lock in the snapshot expires
-		k.start(job)
+		k.startWorker(job)
 		k.awaitState(job, "REDIS EMPTIED")
 	}
 	return written
 }
 
-// wantLoaded checks the points after a load that prefers the rows. It has discarded those since the crash, up to some moment
-// between its start and its end.
-func (k *task) wantLoaded(written, beforeLoad, afterLoad int) {
+// assertLoaded checks the points after a load that prefers the database. The load discards the points
+// from the crash up to some moment between its start and its end.
+func (k *task) assertLoaded(written, beforeLoad, afterLoad int) {
 	k.Helper()
 	count := k.finish("players")
-	if points := k.number(k.postgres(pointsQuery)); points < written+count-afterLoad || points > written+count-beforeLoad {
-		k.Errorf("the row has %d points; the application had counted %d at the crash, %d to %d at the load, and %d in all", points, written, beforeLoad, afterLoad, count)
-	}
+	points := k.atoi(k.postgres(pointsQuery))
+	assert.GreaterOrEqual(k, points, written+count-afterLoad)
+	assert.LessOrEqual(k, points, written+count-beforeLoad)
 }
 
 func refillRedis(k *task) {
-	k.work("players")
-	k.work("views")
+	k.startAndDrain("players")
+	k.startAndDrain("views")
 	written := k.crashRedis(func() { // the snapshot is from before the first run of the jobs
 		k.redis("FLUSHALL")
 		k.redis("SET other 1")
 		k.redis("SAVE")
 	}, "players", "views")
 	k.redis("HINCRBY player:7 points 1")
-	k.wantIn(k.next("lockkeeper flush load"), "player:7")
+
+	assert.Contains(k, k.runNextBlock("lockkeeper flush load"), "player:7")
 	beforeLoad := k.app.count()
-	k.next()
+	k.runNextBlock()
 	afterLoad := k.app.awaitWrites()
-	k.next()
-	k.wantLoaded(written, beforeLoad, afterLoad)
-	k.wantEqual(k.redis("HGET player:7 points"), "12")
-	k.wantEqual(k.postgres("SELECT name, score FROM player WHERE id = 7"), "Ann|12")
+	k.runNextBlock()
+
+	k.assertLoaded(written, beforeLoad, afterLoad)
+	assert.Equal(k, k.redis("HGET player:7 points"), "12")
+	assert.Equal(k, k.postgres("SELECT name, score FROM player WHERE id = 7"), "Ann|12")
 	k.drain("views")
-	k.wantCount(k.sqlite(viewsQuery), k.app.count())
+	k.assertCount(k.sqlite(viewsQuery), k.app.count())
 }
 
 func keepRowsAfterRollback(k *task) {
-	k.work("players")
+	k.startAndDrain("players")
 	k.redis("SAVE")
 	k.redis("HINCRBY player:7 points 100")
 	written := k.crashRedis(func() {}, "players")
-	k.wantIn(k.must("lockkeeper flush load -f players.yaml --dry-run --prefer database"), "player:7")
+
+	assert.Contains(k, k.mustRun("lockkeeper flush load -f players.yaml --dry-run --prefer database"), "player:7")
 	beforeLoad := k.app.count()
-	k.must("lockkeeper flush load -f players.yaml --prefer database")
-	k.wantLoaded(written, beforeLoad, k.app.awaitWrites())
-	k.wantEqual(k.redis("HGET player:7 points"), "112")
+	k.mustRun("lockkeeper flush load -f players.yaml --prefer database")
+
+	k.assertLoaded(written, beforeLoad, k.app.awaitWrites())
+	assert.Equal(k, k.redis("HGET player:7 points"), "112")
 }
 
 func acceptRestore(k *task) {
-	k.work("views")
+	k.startAndDrain("views")
 	k.sqlite(".backup backup.db")
 	k.app.awaitWrites()
 	k.drain("views")
 	k.stop()
-	lost := k.number(k.sqlite(viewsQuery))
+
+	lost := k.atoi(k.sqlite(viewsQuery))
 	k.sqlite(".restore backup.db")
-	lost -= k.number(k.sqlite(viewsQuery))
-	k.start("views")
+	lost -= k.atoi(k.sqlite(viewsQuery))
+	k.startWorker("views")
 	k.awaitState("views", "RESTORED")
-	k.next()
-	k.next()
+
+	k.runNextBlock()
+	k.runNextBlock()
+
 	count := k.finish("views")
-	k.wantCount(k.sqlite(viewsQuery), count-lost)
+	k.assertCount(k.sqlite(viewsQuery), count-lost)
 }
 
 func replaceDroppedTables(k *task) {
-	k.work("players")
+	k.startAndDrain("players")
 	k.postgres("DROP TABLE lockkeeper_fence")
-	const goOn = "lockkeeper flush run --migrate --adopt-database -f players.yaml"
-	k.awaitState("players", goOn)
-	k.serve(goOn, "", 1)
+
+	const recovery = "lockkeeper flush run --migrate --adopt-database -f players.yaml"
+	k.awaitState("players", recovery)
+	k.serve(recovery, "", 1)
 	k.awaitState("players", "OK: ")
+
 	count := k.finish("players")
-	k.wantCount(k.postgres(pointsQuery), count)
+	k.assertCount(k.postgres(pointsQuery), count)
 }
 
 func retryParked(k *task) {
-	k.must("sed -i /no_row/d views.yaml")
+	k.mustRun("sed -i /no_row/d views.yaml")
 	k.redis("INCRBY views:8 5")
-	k.work("views")
+	k.startAndDrain("views")
 	k.awaitState("views", "no_row: drop")
-	k.wantIn(k.next(), "views:8")
+
+	assert.Contains(k, k.runNextBlock(), "views:8")
 	k.sqlite("INSERT INTO articles VALUES (8, 0)")
-	k.wantNotIn(k.next(), "views:8")
-	k.wantEqual(k.sqlite("SELECT views FROM articles WHERE id = 8"), "5")
+	assert.NotContains(k, k.runNextBlock(), "views:8")
+
+	assert.Equal(k, k.sqlite("SELECT views FROM articles WHERE id = 8"), "5")
 	count := k.finish("views")
-	k.wantCount(k.sqlite(viewsQuery), count)
+	k.assertCount(k.sqlite(viewsQuery), count)
 }
 
 // findLateRows follows the first row of the section's table.
 func findLateRows(k *task) {
-	k.must("cp players.yaml follows.yaml && sed -i /follow/d players.yaml")
-	k.work("players")
+	k.mustRun("cp players.yaml follows.yaml && sed -i /follow/d players.yaml")
+	k.startAndDrain("players")
 	k.awaitState("players", "OK")
-	k.wantIn(k.next("lockkeeper flush verify"), "player:7")
+
+	assert.Contains(k, k.runNextBlock("lockkeeper flush verify"), "player:7")
 	k.stop()
-	k.work("follows")
-	k.wantEqual(k.postgres("SELECT name FROM player WHERE id = 7"), "Ann")
+	k.startAndDrain("follows")
+
+	assert.Equal(k, k.postgres("SELECT name FROM player WHERE id = 7"), "Ann")
 	count := k.finish("follows")
-	k.wantCount(k.postgres(pointsQuery), count)
+	k.assertCount(k.postgres(pointsQuery), count)
 }
 
 func repairRows(k *task) {
-	k.work("players")
+	k.startAndDrain("players")
 	k.postgres("UPDATE player SET score = 0")
-	k.next()
-	k.wantEqual(k.postgres("SELECT score FROM player WHERE id = 7"), "12")
+
+	k.runNextBlock()
+
+	assert.Equal(k, k.postgres("SELECT score FROM player WHERE id = 7"), "12")
 	count := k.finish("players")
-	k.wantCount(k.postgres(pointsQuery), count)
+	k.assertCount(k.postgres(pointsQuery), count)
 }
 
 func renameColumn(k *task) {
-	k.work("players")
-	k.next()
+	k.startAndDrain("players")
+
+	k.runNextBlock()
 	k.redis("HSET player:8 name Bob")
 	k.awaitState("players", "MAPPING PAUSED")
 	k.stop()
-	k.work("players")
-	k.next()
-	k.wantEqual(k.postgres("SELECT nickname FROM player WHERE id < 9 ORDER BY id"), "Ann\nBob")
+	k.startAndDrain("players")
+	k.runNextBlock()
+
+	assert.Equal(k, k.postgres("SELECT nickname FROM player WHERE id < 9 ORDER BY id"), "Ann\nBob")
 	count := k.finish("players")
-	k.wantCount(k.postgres(pointsQuery), count)
+	k.assertCount(k.postgres(pointsQuery), count)
 }
 
 func removeJob(k *task) {
-	k.work("views")
+	k.startAndDrain("views")
 	count := k.finish()
-	k.next()
+
+	k.runNextBlock()
 	k.stop()
-	k.wantIn(k.must("lockkeeper status"), "views")
-	k.next()
-	k.wantNotIn(k.must("lockkeeper status"), "views")
-	k.wantCount(k.sqlite(viewsQuery), count)
+	assert.Contains(k, k.mustRun("lockkeeper status"), "views")
+	k.runNextBlock()
+
+	assert.NotContains(k, k.mustRun("lockkeeper status"), "views")
+	k.assertCount(k.sqlite(viewsQuery), count)
 }
 
 func changePassword(k *task) {
 	k.countInPostgres()
 	k.redis("ACL SETUSER locks reset on '>old' allkeys allchannels +@all")
-	k.must("echo old >password")
-	k.serve("LOCKKEEPER_REDIS_PASSWORD_FILE=password lockkeeper flush run --migrate -f players.yaml --redis redis://locks@"+k.machine.redis.Addr(), "epoch=", 1)
+	k.mustRun("echo old >password")
+	command := "lockkeeper flush run --migrate -f players.yaml --redis redis://locks@" + k.machine.redis.Addr()
+	k.serve("LOCKKEEPER_REDIS_PASSWORD_FILE=password "+command, workerReady, 1)
+
 	k.redis("ACL SETUSER locks '>new'")
-	k.must("echo new >next && mv next password")
+	k.mustRun("echo new >next && mv next password")
 	k.redis("ACL SETUSER locks '<old'")
 	k.redis("CLIENT KILL USER locks")
+
 	k.awaitViews()
-	k.wantAllInPostgres(0)
+	k.assertTotals(0)
 }
 
-// awaitViews waits until PostgreSQL has a view that the application counts from now on.
+// awaitViews waits until a page view from after this call reaches PostgreSQL.
 func (k *task) awaitViews() {
 	k.Helper()
 	count := k.app.awaitWrites()
-	k.until("the worker goes on", func() bool { return k.number(k.postgres(viewsQuery)) >= count })
+	k.waitFor("the worker flushes new views", func() bool { return k.atoi(k.postgres(viewsQuery)) >= count })
 }
 
 func restoreDump(k *task) {
 	k.countInPostgres()
-	k.work("players")
-	k.must("URL=postgres://flusher@" + k.machine.database.Addr() + "/game && pg_dump --format custom --file game.dump $URL")
+	k.startAndDrain("players")
+	k.mustRun("URL=postgres://flusher@" + k.machine.database.Addr() + "/game")
+	k.mustRun("pg_dump --format custom --file game.dump $URL")
 	k.awaitViews()
-	k.next()
+
+	k.runNextBlock()
 	k.stop() // only so that the test knows what the restore loses
-	k.serve("lockkeeper flush run -f players.yaml", "epoch=", 1)
-	lost := k.number(k.postgres(viewsQuery))
-	k.next()
-	lost -= k.number(k.postgres(viewsQuery))
-	k.next()
+	k.serve("lockkeeper flush run -f players.yaml", workerReady, 1)
+	lost := k.atoi(k.postgres(viewsQuery))
+	k.runNextBlock()
+	lost -= k.atoi(k.postgres(viewsQuery))
+	k.runNextBlock()
+
 	k.awaitState("players", "RESTORED")
 	for _, command := range []string{"resume --accept-restored", "drain", "parked retry --in-doubt"} {
-		k.must("lockkeeper flush " + command + " -f players.yaml")
+		k.mustRun("lockkeeper flush " + command + " -f players.yaml")
 	}
-	k.wantAllInPostgres(lost)
+
+	k.assertTotals(lost)
 }
 
 // countInPostgres adds the mapping of views.yaml to players.yaml, so that a task also has to keep a count exact.
 func (k *task) countInPostgres() {
 	k.Helper()
-	k.must("sed '1,/^mappings:/d' views.yaml >>players.yaml")
-	k.postgres("DROP TABLE IF EXISTS articles; CREATE TABLE articles (id bigint PRIMARY KEY, views bigint); INSERT INTO articles VALUES (7, 1000)")
+	k.mustRun("sed '1,/^mappings:/d' views.yaml >>players.yaml")
+	k.postgres("DROP TABLE IF EXISTS articles; CREATE TABLE articles (id bigint PRIMARY KEY, views bigint)")
+	k.postgres("INSERT INTO articles VALUES (7, 1000)")
 }
 
 // upgradeInPlace stops the server, and replaces its data by the result of pg_upgrade. That is a new cluster with another
@@ -441,64 +455,67 @@ rm -r $data && mv upgraded $data)`
 
 func movePostgres(k *task) {
 	k.countInPostgres()
-	k.work("players")
-	k.must(upgradeInPlace)
-	if err := k.machine.database.Restart(); err != nil {
-		k.Fatal(err)
-	}
+	k.startAndDrain("players")
+	k.mustRun(upgradeInPlace)
+	require.NoError(k, k.machine.database.Restart())
 	k.awaitViews()
 
 	server := sqltest.Start(k, sqltest.Postgres)
-	k.must("psql " + server.URL("postgres") + " -c 'CREATE ROLE flusher LOGIN' -c 'CREATE DATABASE game OWNER flusher'")
-	k.must("OLD=postgres://flusher@" + k.machine.database.Addr() + "/game NEW=postgres://flusher@" + server.Addr() + "/game")
+	k.mustRun("psql " + server.URL("postgres") + " -c 'CREATE ROLE flusher LOGIN' -c 'CREATE DATABASE game OWNER flusher'")
+	k.mustRun("OLD=postgres://flusher@" + k.machine.database.Addr() + "/game")
+	k.mustRun("NEW=postgres://flusher@" + server.Addr() + "/game")
 	k.stop()
-	k.next()
-	k.next()
-	k.wantAllInPostgres(0)
+	k.runNextBlock()
+	k.runNextBlock()
+	k.assertTotals(0)
 
 	k.stop()
-	k.must("unset LOCKKEEPER_DATABASE")
-	k.start("players")
+	k.mustRun("unset LOCKKEEPER_DATABASE")
+	k.startWorker("players")
 	k.awaitState("players", "OTHER DATABASE")
 }
 
 func moveRedis(k *task) {
 	k.countInPostgres()
-	k.work("players")
-	k.app.stop() // it could not tell whether a write without an answer counts
+	k.startAndDrain("players")
+	k.app.stop() // the outcome of a write without a reply would be unknown
 	k.redis("SHUTDOWN SAVE")
 	k.machine.redis.Restart("--repl-diskless-sync-delay", "0")
-	k.must("rm " + k.machine.redis.Dir() + "/dump.rdb") // later restarts are to be empty
+	k.mustRun("rm " + k.machine.redis.Dir() + "/dump.rdb") // later restarts must start empty
 	k.app.start(k.machine.redis)
 	k.awaitViews()
 
 	server := redistest.Start(k)
-	k.must("OLD=$LOCKKEEPER_REDIS NEW=" + server.URL())
-	k.next()
+	k.mustRun("OLD=$LOCKKEEPER_REDIS NEW=" + server.URL())
+	k.runNextBlock()
 	k.stop()
 	k.finish()
-	k.next()
+	k.runNextBlock()
 	k.app.start(server)
-	k.work("players")
-	k.next()
-	k.wantAllInPostgres(0)
+	k.startAndDrain("players")
+	k.runNextBlock()
+	k.assertTotals(0)
 	k.stop() // before the new server ends
 }
 
 func removeLockkeeper(k *task) {
 	k.countInPostgres()
-	k.work("players")
-	k.must("lockkeeper run \"Ann's report\" -- true")
+	k.startAndDrain("players")
+	k.mustRun("lockkeeper run \"Ann's report\" -- true")
 	k.serve("lockkeeper schedule run -f nightly.yaml", "", 1)
-	k.until("the schedule has a history", func() bool {
-		_, code := k.do("lockkeeper schedule trigger -f nightly.yaml report --wait") // fails until the process has joined
+	k.waitFor("the schedule has a history", func() bool {
+		// This fails until the scheduler has joined.
+		_, code := k.run("lockkeeper schedule trigger -f nightly.yaml report --wait")
 		return code == 0
 	})
+
 	count := k.finish("players")
 	k.stop()
-	k.next()
-	k.wantEqual(k.redis("KEYS '*' | sort"), "player:7\nplayer:9")
-	k.wantEqual(k.postgres("SELECT count(*) FROM information_schema.columns WHERE table_name || column_name LIKE '%lockkeeper%'"), "0")
-	k.wantCount(k.postgres(pointsQuery), count)
-	k.wantCount(k.postgres(viewsQuery), count)
+	k.runNextBlock()
+
+	assert.Equal(k, k.redis("KEYS '*' | sort"), "player:7\nplayer:9")
+	const ours = "SELECT count(*) FROM information_schema.columns WHERE table_name || column_name LIKE '%lockkeeper%'"
+	assert.Equal(k, k.postgres(ours), "0")
+	k.assertCount(k.postgres(pointsQuery), count)
+	k.assertCount(k.postgres(viewsQuery), count)
 }

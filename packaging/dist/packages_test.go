@@ -16,8 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// need skips a test under -short. It also skips it if one of these commands fails, except in CI.
-func need(t *testing.T, commands ...string) {
+// skipUnless skips the test under -short, or if one of the commands fails. In CI, that failure is fatal.
+func skipUnless(t *testing.T, commands ...string) {
 	t.Helper()
 	testcost.Long(t, "the build of the packages")
 	for _, command := range commands {
@@ -42,19 +42,21 @@ func run(t *testing.T, env []string, name string, args ...string) string {
 	return out
 }
 
-// The packages and the image of the real program work.
+// The packages and the image install and run the real binary.
 func TestPackages(t *testing.T) {
-	need(t, inClone)
+	skipUnless(t, inClone)
 	if runtime.GOOS != "linux" || os.Getuid() != 0 {
 		t.Skip("optional: packages are installed on Linux, by root")
 	}
 	t.Chdir("../..")
 	dist := t.TempDir()
+
 	// In another process, because the race detector makes compression ten times slower.
 	run(t, nil, "go", "run", "./packaging/dist", "-o", dist, "-platforms", "linux/"+runtime.GOARCH)
-	t.Run("versions", func(t *testing.T) { checkVersions(t, only(t, dist, "*-linux-*.tar.gz")) })
-	t.Run("deb", func(t *testing.T) { checkDeb(t, only(t, dist, "*.deb")) })
-	t.Run("rpm", func(t *testing.T) { checkRPM(t, only(t, dist, "*.rpm")) })
+
+	t.Run("versions", func(t *testing.T) { checkVersions(t, globOne(t, dist, "*-linux-*.tar.gz")) })
+	t.Run("deb", func(t *testing.T) { checkDeb(t, globOne(t, dist, "*.deb")) })
+	t.Run("rpm", func(t *testing.T) { checkRPM(t, globOne(t, dist, "*.rpm")) })
 	t.Run("image", func(t *testing.T) { checkImage(t, dist) })
 }
 
@@ -64,54 +66,59 @@ func checkVersions(t *testing.T, archive string) {
 	require.NoError(t, err)
 	_, binary := untar(t, data)
 	info, err := buildinfo.ReadFile(binary)
-	if err != nil || len(info.Deps) == 0 {
-		t.Fatalf("the binary names no dependencies: %v", err)
-	}
+	require.NoError(t, err)
+	require.Greater(t, len(info.Deps), 0, "the binary must list its dependencies")
+
 	current := run(t, nil, "cat", "packaging/current.mod")
 	for _, module := range info.Deps {
-		if !strings.Contains(current, module.Path+" "+module.Version) {
-			t.Errorf("the binary has %s %s, which is not in packaging/current.mod", module.Path, module.Version)
-		}
+		assert.Contains(t, current, module.Path+" "+module.Version)
 	}
 }
 
-// only returns the single file of a folder that matches a pattern.
-func only(t *testing.T, folder, pattern string) string {
+// globOne returns the single file of a directory that matches a pattern.
+func globOne(t *testing.T, dir, pattern string) string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(folder, pattern))
+	files, err := filepath.Glob(filepath.Join(dir, pattern))
 	require.NoError(t, err, pattern)
 	require.Len(t, files, 1, pattern)
 	return files[0]
 }
 
-// checkDeb installs a deb below a folder, uses its files, and removes it. The machine stays unchanged.
+// checkDeb installs a deb below a directory, uses its files, and removes it. The machine stays unchanged.
 func checkDeb(t *testing.T, deb string) {
-	need(t, "hash dpkg man systemd-analyze", "ls /usr/share/bash-completion/bash_completion")
+	skipUnless(t, "hash dpkg man systemd-analyze", "ls /usr/share/bash-completion/bash_completion")
 	root := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(root, "var/lib/dpkg"), 0o755))
-	// The settings of a small container may exclude manual pages.
+	// Minimal containers may configure dpkg to exclude man pages.
 	dpkg := []string{"--root=" + root, "--path-include=/*"}
 	run(t, nil, "dpkg", append(dpkg, "--install", deb)...)
 
-	if out := run(t, nil, filepath.Join(root, "usr/bin/lockkeeper"), "version"); !strings.HasPrefix(out, "lockkeeper ") {
-		t.Errorf("lockkeeper version says %s", out)
-	}
+	version := run(t, nil, filepath.Join(root, "usr/bin/lockkeeper"), "version")
+	assert.True(t, strings.HasPrefix(version, "lockkeeper "), "unexpected version line", version)
 	out := run(t, []string{"MANPAGER=cat"}, "man", "-M", filepath.Join(root, "usr/share/man"), "lockkeeper-flush-run")
-	assert.Contains(t, out, "lockkeeper flush run", "man lockkeeper-flush-run")
+	assert.Contains(t, out, "lockkeeper flush run")
 	checkBashCompletion(t, root)
 	checkUnits(t, root)
-	for _, path := range []string{"share/lockkeeper/mark.lua", "share/lockkeeper/schemas/flush.schema.json", "share/doc/lockkeeper/copyright", "share/doc/lockkeeper/docs/guides/flush.md", "share/doc/lockkeeper/docs/operations/flush.md", "share/doc/lockkeeper/docs/reference/benchmarks-locks.svg", "share/doc/lockkeeper/docs/reference/benchmarks-flush.svg", "share/zsh/vendor-completions/_lockkeeper", "share/fish/vendor_completions.d/lockkeeper.fish"} {
+	for _, path := range []string{
+		"share/lockkeeper/mark.lua", "share/lockkeeper/schemas/flush.schema.json",
+		"share/doc/lockkeeper/copyright", "share/doc/lockkeeper/docs/guides/flush.md",
+		"share/doc/lockkeeper/docs/operations/flush.md",
+		"share/doc/lockkeeper/docs/reference/benchmarks-locks.svg",
+		"share/doc/lockkeeper/docs/reference/benchmarks-flush.svg", "share/zsh/vendor-completions/_lockkeeper",
+		"share/fish/vendor_completions.d/lockkeeper.fish",
+	} {
 		_, err := os.Stat(filepath.Join(root, "usr", path))
 		assert.NoError(t, err)
 	}
 
 	run(t, nil, "dpkg", append(dpkg, "--purge", "lockkeeper")...)
-	if left, err := filepath.Glob(filepath.Join(root, "*")); err != nil || len(left) != 1 {
-		t.Errorf("the purge has left %q, %v; want the folder var of dpkg alone", left, err)
-	}
+
+	remaining, err := filepath.Glob(filepath.Join(root, "*"))
+	assert.NoError(t, err)
+	assert.Len(t, remaining, 1, "only dpkg's own var directory may remain")
 }
 
-// checkBashCompletion checks that bash finds the completion of a command by itself, and completes with it.
+// checkBashCompletion checks that bash autoloads the completion script, and that it works.
 func checkBashCompletion(t *testing.T, root string) {
 	t.Helper()
 	const script = `. /usr/share/bash-completion/bash_completion
@@ -120,10 +127,12 @@ func checkBashCompletion(t *testing.T, root string) {
 		compopt() { :; } # works only while somebody presses Tab
 		$(complete -p lockkeeper | sed 's/.*-F \([^ ]*\).*/\1/')
 		echo "${COMPREPLY[@]}"`
-	env := []string{"PATH=" + filepath.Join(root, "usr/bin") + ":" + os.Getenv("PATH"), "XDG_DATA_DIRS=" + filepath.Join(root, "usr/share")}
-	if out := run(t, env, "bash", "--norc", "-c", script); out != "doctor" {
-		t.Errorf("bash completes lockkeeper doct to %q", out)
+	env := []string{
+		"PATH=" + filepath.Join(root, "usr/bin") + ":" + os.Getenv("PATH"),
+		"XDG_DATA_DIRS=" + filepath.Join(root, "usr/share"),
 	}
+
+	assert.Equal(t, run(t, env, "bash", "--norc", "-c", script), "doctor")
 }
 
 var commentedOut = regexp.MustCompile(`(?m)^#(\w)`)
@@ -137,74 +146,82 @@ func checkUnits(t *testing.T, root string) {
 	require.NoError(t, os.MkdirAll(others, 0o755))
 	defer os.RemoveAll(filepath.Join(root, "run"))
 	run(t, nil, "cp", "-r", "/lib/systemd/system", others) // our units depend on some of them
+
 	for _, command := range []string{"flush", "schedule"} {
 		unit := filepath.Join(root, "usr/lib/systemd/system/lockkeeper-"+command+"@.service")
 		text, err := os.ReadFile(unit)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(unit, commentedOut.ReplaceAll(text, []byte("$1")), 0o644))
-		out, err := exec.Command("systemd-analyze", "verify", "--man=no", "--root="+root, "lockkeeper-"+command+"@players.service").CombinedOutput()
-		if err != nil || len(out) > 0 {
-			t.Errorf("systemd-analyze verify %s: %v\n%s", unit, err, out)
-		}
+
+		instance := "lockkeeper-" + command + "@players.service"
+		out, err := exec.Command("systemd-analyze", "verify", "--man=no", "--root="+root, instance).CombinedOutput()
+
+		assert.NoError(t, err, unit)
+		assert.Equal(t, string(out), "", unit)
 	}
 }
 
-// A password reaches the service unchanged if the file of variables has it in the form of install.md.
-// The program reads such files like EnvironmentFile=: see man systemd.exec and man environment.d.
-func TestPasswordsForSystemd(t *testing.T) {
+// A password reaches the service unchanged if the environment file quotes it as install.md shows. The generator
+// parses such files as EnvironmentFile= does: see man systemd.exec and man environment.d.
+func TestDocumentedQuotingPreservesPasswords(t *testing.T) {
 	const generator = "/usr/lib/systemd/user-environment-generators/30-systemd-environment-d-generator"
-	need(t, "ls "+generator)
+	skipUnless(t, "ls "+generator)
 	page, err := os.ReadFile("../../docs/operations/install.md")
 	require.NoError(t, err)
 	variables := regexp.MustCompile("(?s)```ini\n(LOCKKEEPER_REDIS=.*?)```").FindSubmatch(page)
-	if variables == nil {
-		t.Fatal("install.md has no file of variables")
-	}
-	folder := filepath.Join(t.TempDir(), "environment.d")
-	require.NoError(t, os.Mkdir(folder, 0o755))
+	require.Len(t, variables, 2, "install.md must show an environment file")
+
+	dir := filepath.Join(t.TempDir(), "environment.d")
+	require.NoError(t, os.Mkdir(dir, 0o755))
 	text := strings.ReplaceAll(string(variables[1]), "...", `a\b"c #d;e`) + `IN_DOUBLE_QUOTES="a'b\\c\"d"` + "\n"
-	require.NoError(t, os.WriteFile(filepath.Join(folder, "players.conf"), []byte(text), 0o600))
-	got := run(t, []string{"XDG_CONFIG_HOME=" + filepath.Dir(folder)}, generator)
-	for _, want := range []string{`LOCKKEEPER_REDIS_PASSWORD="a\\b\"c #d;e"`, `LOCKKEEPER_DATABASE_PASSWORD="a\\b\"c #d;e"`, `IN_DOUBLE_QUOTES="a'b\\c\"d"`} {
-		// the program quotes its output
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "players.conf"), []byte(text), 0o600))
+
+	got := run(t, []string{"XDG_CONFIG_HOME=" + filepath.Dir(dir)}, generator)
+
+	// The generator quotes its output.
+	for _, want := range []string{
+		`LOCKKEEPER_REDIS_PASSWORD="a\\b\"c #d;e"`, `LOCKKEEPER_DATABASE_PASSWORD="a\\b\"c #d;e"`,
+		`IN_DOUBLE_QUOTES="a'b\\c\"d"`,
+	} {
 		assert.Contains(t, got, want)
 	}
 }
 
 func checkRPM(t *testing.T, rpm string) {
-	need(t, "hash rpm")
+	skipUnless(t, "hash rpm")
 	files := run(t, nil, "rpm", "--query", "--list", "--package", rpm) + "\n"
 	for _, want := range []string{
-		"/usr/bin/lockkeeper", "/usr/lib/systemd/system/lockkeeper-flush@.service", "/usr/share/man/man1/lockkeeper.1.gz", "/usr/share/lockkeeper/mark.lua",
-		"/usr/share/lockkeeper/schemas/schedule.schema.json",
-		"/usr/share/bash-completion/completions/lockkeeper", "/usr/share/zsh/site-functions/_lockkeeper", "/usr/share/licenses/lockkeeper/LICENSE",
-		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/CHANGELOG.md", "/usr/share/doc/lockkeeper/docs/guides/flush.md",
+		"/usr/bin/lockkeeper", "/usr/lib/systemd/system/lockkeeper-flush@.service",
+		"/usr/share/man/man1/lockkeeper.1.gz", "/usr/share/lockkeeper/mark.lua",
+		"/usr/share/lockkeeper/schemas/schedule.schema.json", "/usr/share/bash-completion/completions/lockkeeper",
+		"/usr/share/zsh/site-functions/_lockkeeper", "/usr/share/licenses/lockkeeper/LICENSE",
+		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/CHANGELOG.md",
+		"/usr/share/doc/lockkeeper/docs/guides/flush.md",
 	} {
-		assert.Contains(t, files, want+"\n", want)
+		assert.Contains(t, files, want+"\n")
 	}
 }
 
-// dpkg and rpm sort the versions of packages in the order of their commits.
-func TestPackageVersion(t *testing.T) {
+func TestPackageVersionsSortInCommitOrder(t *testing.T) {
 	date := time.Date(2026, 12, 21, 20, 3, 1, 0, time.UTC)
 	var versions []string
 	for i, described := range []string{
-		"fedcba987654", "0123456789ab", "v0.1.0-rc.2", "v0.1.0-rc.2-1-gfedcba987654", "v0.1.0-rc.10", "v0.1.0", "v0.1.0-9-gfedcba987654",
-		"v0.1.0-10-g0123456789ab", "v0.1.0-10-g0123456789ab-dirty", "v0.1.1", "v0.10.0",
+		"fedcba987654", "0123456789ab", "v0.1.0-rc.2", "v0.1.0-rc.2-1-gfedcba987654", "v0.1.0-rc.10", "v0.1.0",
+		"v0.1.0-9-gfedcba987654", "v0.1.0-10-g0123456789ab", "v0.1.0-10-g0123456789ab-dirty", "v0.1.1", "v0.10.0",
 	} {
 		versions = append(versions, packageVersion(described, date.Add(time.Duration(i)*time.Hour)))
 	}
+
 	assert.Equal(t, versions[0], "0~20261221200301.gfedcba987654")
 	assert.Equal(t, versions[3], "0.1.0~rc.2+1.gfedcba987654")
-	need(t, "hash dpkg rpm")
+
+	skipUnless(t, "hash dpkg rpm")
 	for i, newer := range versions[1:] {
 		older := versions[i]
-		if err := exec.Command("dpkg", "--compare-versions", older, "lt", newer).Run(); err != nil {
-			t.Errorf("dpkg: %s is not older than %s: %v", older, newer, err)
-		}
+		assert.NoError(t, exec.Command("dpkg", "--compare-versions", older, "lt", newer).Run(), older, newer)
+
 		// https://rpm.org/docs/4.18.x/manual/lua.html
-		if out := run(t, nil, "rpm", "--eval", `%{lua: print(rpm.vercmp("`+older+`", "`+newer+`"))}`); out != "-1" {
-			t.Errorf("rpm: %s is not older than %s: %s", older, newer, out)
-		}
+		order := run(t, nil, "rpm", "--eval", `%{lua: print(rpm.vercmp("`+older+`", "`+newer+`"))}`)
+		assert.Equal(t, order, "-1", older, newer)
 	}
 }

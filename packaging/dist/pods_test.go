@@ -21,38 +21,43 @@ func findAll(t *testing.T, file, pattern string) (found []string) {
 		found = append(found, match[1])
 	}
 	if found == nil {
-		t.Fatalf("%s has nothing like %s", file, pattern)
+		t.Fatalf("%s has no match for %s", file, pattern)
 	}
 	return found
 }
 
-// checkPods does what a cluster would do with the manifest of a schedule: it starts three processes in a container of the
-// image, with the manifest's file and command. It then runs the manual's commands for kubectl exec.
+// checkPods imitates Kubernetes: it starts several schedulers in a container of the image, with the manifest's config
+// file and command. Then it runs the manual's kubectl exec commands.
 func checkPods(t *testing.T, buildah func(args ...string) *exec.Cmd, container string) {
 	const manifest, page = "packaging/kubernetes/schedule.yaml", "docs/operations/install.md"
+	const pods = 3
 	config := t.TempDir()
 	file := findAll(t, manifest, `(?s)tasks\.yaml: \|\n(.*?\n)---`)[0]
 	require.NoError(t, os.WriteFile(filepath.Join(config, "tasks.yaml"), []byte(file), 0o644))
 	mustRun(t, buildah("copy", container, config, findAll(t, manifest, `mountPath: (.*)`)[0]))
+
 	server := redistest.Start(t)
 	inPod := func(words ...string) *exec.Cmd {
-		return buildah(slices.Concat([]string{"run", "--env", "LOCKKEEPER_REDIS=" + server.URL(), container, "--"}, words)...)
+		flags := []string{"run", "--env", "LOCKKEEPER_REDIS=" + server.URL(), container, "--"}
+		return buildah(slices.Concat(flags, words)...)
 	}
 
 	command := strings.Join(findAll(t, manifest, `(?:command|args): \[(.*?)\]`), ", ")
 	command = strings.Replace(command, `":7576"`, "127.0.0.1:0", 1) // unlike pods, these processes share a network
-	for range 3 {
+	for range pods {
 		startPod(t, inPod(strings.Split(command, ", ")...))
 	}
-	redistest.WaitFor(t, "three pods have the schedule", func() bool {
-		return server.Do(t, "HLEN", "lockkeeper:schedule:{tasks}:members") == int64(3)
+	redistest.WaitFor(t, "all pods have joined the schedule", func() bool {
+		return server.Do(t, "HLEN", "lockkeeper:schedule:{tasks}:members") == int64(pods)
 	})
+
 	var history string
 	for _, line := range findAll(t, page, `kubectl exec deploy/lockkeeper-tasks -- (.*)`) {
 		history = mustRun(t, inPod(strings.Fields(line)...))
 	}
-	// The tick of the night may come meanwhile, so only triggered runs count.
-	assert.Equal(t, strings.Count(history, "trigger"), 1)
+
+	// The nightly scheduled time may pass during the test, so count only triggered runs.
+	assert.Equal(t, strings.Count(history, "trigger"), 1, history)
 	assert.Contains(t, history, " ok ")
 }
 
@@ -69,6 +74,6 @@ func mustRun(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
-	require.NoError(t, err, cmd, out)
+	require.NoError(t, err, cmd, string(out))
 	return strings.TrimSpace(string(out))
 }
