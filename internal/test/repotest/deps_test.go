@@ -4,15 +4,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestDepsWithoutApt runs scripts/deps.sh on a machine that has no apt-get and no MariaDB in PATH.
-func TestDepsWithoutApt(t *testing.T) {
+// The script finds neither apt-get nor MariaDB in PATH.
+func TestDepsReportsMissingServersWithoutApt(t *testing.T) {
 	tests := []struct {
 		name       string
 		hasRedis   bool
@@ -21,9 +20,12 @@ func TestDepsWithoutApt(t *testing.T) {
 		wantCode   int
 		wantOutput string
 	}{
-		{name: "a missing database is skipped", hasRedis: true, wantOutput: "mariadb-server, so the tests that need them will be skipped"},
-		{name: "the report says how to install it", hasRedis: true, args: []string{"--report"}, wantOutput: "mariadb-server\n  Homebrew:"},
-		{name: "CI requires every database", hasRedis: true, ci: "true", wantCode: 1, wantOutput: "mariadb-server\n  Homebrew:"},
+		{name: "a missing database is skipped", hasRedis: true,
+			wantOutput: "mariadb-server, so the tests that need them will be skipped"},
+		{name: "the report says how to install it", hasRedis: true, args: []string{"--report"},
+			wantOutput: "mariadb-server\n  Homebrew:"},
+		{name: "CI requires every database", hasRedis: true, ci: "true",
+			wantCode: 1, wantOutput: "mariadb-server\n  Homebrew:"},
 		{name: "Redis is required", wantCode: 1, wantOutput: "apt-get install --no-install-recommends redis-server"},
 	}
 	for _, tt := range tests {
@@ -35,11 +37,11 @@ func TestDepsWithoutApt(t *testing.T) {
 
 			cmd := exec.CommandContext(t.Context(), "bash", append([]string{"scripts/deps.sh"}, tt.args...)...)
 			cmd.Env = []string{"PATH=" + linkPrograms(t, programs), "CI=" + tt.ci}
+
 			output, err := cmd.CombinedOutput()
+
 			assert.Equal(t, cmd.ProcessState.ExitCode(), tt.wantCode, err)
-			if !strings.Contains(string(output), tt.wantOutput) {
-				t.Errorf("output = %q, want it to contain %q", output, tt.wantOutput)
-			}
+			assert.Contains(t, string(output), tt.wantOutput)
 		})
 	}
 }

@@ -15,26 +15,27 @@ const (
 	serverList = dialectDir + "/servers.go" // the only shared file that names databases
 )
 
-// ofOneDatabase matches the names, catalogs, error codes, types and SQL that belong to one database.
-var ofOneDatabase = regexp.MustCompile(`(?i:postgres|mysql|mariadb|sqlite|innodb|\bpg_|information_schema|pragma_|utf8mb|@@)` +
+// databaseSpecific matches the names, catalogs, error codes, types and SQL that belong to one database.
+var databaseSpecific = regexp.MustCompile(`(?i:postgres|mysql|mariadb|sqlite|innodb|\bpg_|information_schema|pragma_|utf8mb|@@)` +
 	`|^(\d{4}|[0-9FHPX][0-9AVX][0-9P]\d\d)$` +
 	`|\b(?i:bytea|jsonb|timestamptz|datetime|tinyint|varchar|varbinary|[a-z]*blob)\b|^(?i:numeric|money|real|double)$` +
 	`|\w::\w|ON DUPLICATE|INSERT IGNORE|AUTO_?INCREMENT|SET (LOCAL|STATEMENT)|set_config|unnest`)
 
-// checkDatabaseHomes keeps each database in the files of dialect that begin with its name. Other files reach
-// it only through the interface. The kinds of merges have their home in package value.
-func checkDatabaseHomes(sources []source) (violations []string) {
+// checkDialectIsolation confines database-specific code to the files of package dialect that are named after that
+// database. Other files must use the interface. Likewise, only package value may distinguish the kinds of merge.
+func checkDialectIsolation(sources []source) (violations []string) {
 	var files []source
 	for _, s := range sources {
 		if (s.dir() == dialectDir || s.dir() == usersqlDir) && !s.isTest() && s.path != serverList {
 			files = append(files, s)
 		}
 	}
-	homes := findHomes(files)
-	owners := make(map[string]string) // the home of each name that one declares
+
+	databaseOf := databasesByFile(files)
+	owners := make(map[string]string) // the database whose files declare each name
 	for _, s := range files {
 		for _, name := range declaredNames(s.file) {
-			if home := homes[s.path]; home != "" && name != "_" {
+			if home := databaseOf[s.path]; home != "" && name != "_" {
 				owners[name] = home
 			}
 		}
@@ -42,11 +43,13 @@ func checkDatabaseHomes(sources []source) (violations []string) {
 	for _, s := range files {
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			why := findMergeKind(n)
-			if why == "" && homes[s.path] == "" {
-				why = findDatabaseQuestion(n)
+			if why == "" && databaseOf[s.path] == "" {
+				why = findDatabaseDependency(n)
 			}
-			if name, isName := n.(*ast.Ident); isName && s.dir() == dialectDir && owners[name.Name] != "" && owners[name.Name] != homes[s.path] {
-				why = "uses " + name.Name + ", which belongs to " + owners[name.Name]
+			if ident, ok := n.(*ast.Ident); ok && s.dir() == dialectDir {
+				if owner := owners[ident.Name]; owner != "" && owner != databaseOf[s.path] {
+					why = "uses " + ident.Name + ", which belongs to " + owner
+				}
 			}
 			if why != "" {
 				violations = append(violations, s.violation(n.Pos(), "%s", why))
@@ -57,20 +60,20 @@ func checkDatabaseHomes(sources []source) (violations []string) {
 	return violations
 }
 
-// findHomes returns the database of each file that has one. A database is a type with the method facts.
-func findHomes(files []source) map[string]string {
+// databasesByFile maps database-specific files to their database. A database is a type with the method facts.
+func databasesByFile(files []source) map[string]string {
 	factsMethod := regexp.MustCompile(`(?m)^func \((?:\w+ )?(\w+)\) facts\(`)
-	homes := make(map[string]string)
+	databaseOf := make(map[string]string)
 	for _, s := range files {
 		for _, match := range factsMethod.FindAllStringSubmatch(s.text, -1) {
 			for _, other := range files {
 				if strings.HasPrefix(path.Base(other.path), match[1]) {
-					homes[other.path] = match[1]
+					databaseOf[other.path] = match[1]
 				}
 			}
 		}
 	}
-	return homes
+	return databaseOf
 }
 
 // declaredNames returns the functions, types, variables and constants of a file.
@@ -95,24 +98,24 @@ func declaredNames(file *ast.File) (names []string) {
 	return names
 }
 
-// findDatabaseQuestion says how a node of a shared file depends on one database, or returns "".
-func findDatabaseQuestion(n ast.Node) string {
+// findDatabaseDependency says how a node of a shared file depends on one database, or returns "".
+func findDatabaseDependency(n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.Ident:
-		if ofOneDatabase.MatchString(n.Name) {
+		if databaseSpecific.MatchString(n.Name) {
 			return "has the name " + n.Name + " of one database"
 		}
 	case *ast.BasicLit:
-		if text, err := strconv.Unquote(n.Value); err == nil && ofOneDatabase.MatchString(text) {
-			return "has the text " + ofOneDatabase.FindString(text) + " of one database"
+		if text, err := strconv.Unquote(n.Value); err == nil && databaseSpecific.MatchString(text) {
+			return "has the text " + databaseSpecific.FindString(text) + " of one database"
 		}
 	case *ast.TypeAssertExpr:
 		if selects(n.X, "server") || selects(n.X, "native") {
-			return "asks which database it has"
+			return "branches on the database type"
 		}
 	case *ast.BinaryExpr:
 		if (n.Op == token.EQL || n.Op == token.NEQ) && (selects(n.X, "server") || selects(n.Y, "server")) {
-			return "asks which database it has"
+			return "branches on the database type"
 		}
 	}
 	return ""
@@ -124,7 +127,7 @@ func findMergeKind(n ast.Node) string {
 		return ""
 	}
 	if pkg, isName := selector.X.(*ast.Ident); isName && pkg.Name == "value" {
-		return "names the merge " + selector.Sel.Name + ": ask a method of value.Merge instead"
+		return "names the merge " + selector.Sel.Name + ": call a method of value.Merge instead"
 	}
 	return ""
 }

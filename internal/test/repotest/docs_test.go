@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// readAll returns the text of all files below the root whose names fit.
-func readAll(t *testing.T, fits func(name string) bool) map[string]string {
+// readAll returns the contents, by path, of all files whose names match.
+func readAll(t *testing.T, matches func(name string) bool) map[string]string {
 	t.Helper()
 	texts := make(map[string]string)
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -23,7 +23,7 @@ func readAll(t *testing.T, fits func(name string) bool) map[string]string {
 		if d.IsDir() && path != "." && strings.HasPrefix(d.Name(), ".") {
 			return fs.SkipDir
 		}
-		if d.IsDir() || !fits(d.Name()) {
+		if d.IsDir() || !matches(d.Name()) {
 			return nil
 		}
 		text, err := os.ReadFile(path)
@@ -34,6 +34,7 @@ func readAll(t *testing.T, fits func(name string) bool) map[string]string {
 	return texts
 }
 
+func isMarkdown(name string) bool { return strings.HasSuffix(name, ".md") }
 func isTestFile(name string) bool { return strings.HasSuffix(name, "_test.go") }
 
 var (
@@ -41,45 +42,44 @@ var (
 	testFunc  = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example|Benchmark)[A-Za-z0-9_]*)\(`)
 )
 
-// testsIn returns the tests of test files.
+// testsIn returns the names of the tests that the files define.
 func testsIn(files map[string]string) map[string]bool {
-	there := make(map[string]bool)
+	defined := make(map[string]bool)
 	for _, text := range files {
 		for _, match := range testFunc.FindAllStringSubmatch(text, -1) {
-			there[match[1]] = true
+			defined[match[1]] = true
 		}
 	}
-	return there
+	return defined
 }
 
 // missingTests returns the tests that a document names but no test file has.
-func missingTests(document string, there map[string]bool) []string {
+func missingTests(document string, defined map[string]bool) []string {
 	var missing []string
 	for _, match := range namedTest.FindAllStringSubmatch(document, -1) {
-		if !there[match[1]] {
+		if !defined[match[1]] {
 			missing = append(missing, match[1])
 		}
 	}
 	return missing
 }
 
-// Every test that a document names must exist.
 func TestDocumentsNameTestsThatExist(t *testing.T) {
-	there := testsIn(readAll(t, isTestFile))
-	for path, text := range readAll(t, func(name string) bool { return strings.HasSuffix(name, ".md") }) {
-		for _, name := range missingTests(text, there) {
+	defined := testsIn(readAll(t, isTestFile))
+	for path, text := range readAll(t, isMarkdown) {
+		for _, name := range missingTests(text, defined) {
 			t.Errorf("%s names %s, which no test file has", path, name)
 		}
 	}
-	if got := missingTests("see `TestNoSuchThing` and `TestDocumentsNameTestsThatExist`", there); len(got) != 1 {
-		t.Errorf("the check itself found %v in a document with one wrong name", got)
-	}
+
+	missing := missingTests("see `TestNoSuchThing` and `TestDocumentsNameTestsThatExist`", defined)
+	assert.SliceEqual(t, missing, []string{"TestNoSuchThing"}, "the check must detect an unknown test")
 }
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
-// squeeze removes indentation and empty lines, so that code can be compared.
-func squeeze(code string) string {
+// normalizeCode removes indentation and empty lines, so that code can be compared.
+func normalizeCode(code string) string {
 	var lines []string
 	for line := range strings.Lines(code) {
 		if line = strings.TrimSpace(line); line != "" {
@@ -89,12 +89,13 @@ func squeeze(code string) string {
 	return strings.Join(lines, "\n")
 }
 
-// uncompiled returns the Go blocks of a document that no squeezed test file contains. TestDocuments runs the
-// whole programs.
-func uncompiled(document string, files map[string]string) []string {
+// uncompiledBlocks returns a document's Go blocks that appear in none of the normalized test files. It skips
+// complete programs, which TestDocuments runs.
+func uncompiledBlocks(document string, files map[string]string) []string {
 	var out []string
 	for _, match := range goBlock.FindAllStringSubmatch(document, -1) {
-		block, found := squeeze(match[1]), strings.HasPrefix(match[1], "package main\n")
+		block := normalizeCode(match[1])
+		found := strings.HasPrefix(match[1], "package main\n")
 		for _, text := range files {
 			found = found || strings.Contains(text, block)
 		}
@@ -105,29 +106,30 @@ func uncompiled(document string, files map[string]string) []string {
 	return out
 }
 
-// Tests compile and run the code in the documents.
 func TestCodeInDocumentsIsCompiled(t *testing.T) {
 	files := readAll(t, isTestFile)
 	for path, text := range files {
-		files[path] = squeeze(text)
+		files[path] = normalizeCode(text)
 	}
-	for path, text := range readAll(t, func(name string) bool { return strings.HasSuffix(name, ".md") }) {
-		for _, block := range uncompiled(text, files) {
+
+	for path, text := range readAll(t, isMarkdown) {
+		for _, block := range uncompiledBlocks(text, files) {
 			t.Errorf("%s has code that no test file contains:\n%s", path, block)
 		}
 	}
-	got := uncompiled("```go\nno.Such(code)\n```\n", nil)
-	assert.Len(t, got, 1, "the check itself does not see code that is nowhere")
+
+	got := uncompiledBlocks("```go\nno.Such(code)\n```\n", nil)
+	assert.Len(t, got, 1, "the check must detect uncompiled code")
 }
 
-// The doc.go of every package has an example. If a package needs a driver or a client, a package that
-// has these compiles the example.
+// If the example in a doc.go needs a driver or a client, another package that imports them compiles it.
 func TestPackagesHaveAnExample(t *testing.T) {
 	for path, text := range readAll(t, func(name string) bool { return name == "doc.go" }) {
 		dir := filepath.Dir(path)
-		if strings.Contains(dir, "internal") || strings.HasPrefix(dir, "lab") || strings.Contains(text, "\n// Deprecated: ") {
+		isDeprecated := strings.Contains(text, "\n// Deprecated: ")
+		if strings.Contains(dir, "internal") || strings.HasPrefix(dir, "lab") || isDeprecated {
 			continue
 		}
-		assert.Contains(t, text, "\n//\t", path)
+		assert.Contains(t, text, "\n//\t", path+" must have an example")
 	}
 }

@@ -9,7 +9,8 @@ import (
 // A user's go mod tidy also downloads what the tests of an imported package import: https://go.dev/ref/mod#go-mod-tidy.
 // The root's examples need gopher-lua, through lockkeepertest, and its other tests must add nothing to that.
 func TestRootsTestsNeedOnlyLua(t *testing.T) {
-	sources := repository(t)
+	sources := parseRepository(t)
+
 	reached := []string{"."}
 	for i := 0; i < len(reached); i++ {
 		for _, s := range sources {
@@ -17,14 +18,14 @@ func TestRootsTestsNeedOnlyLua(t *testing.T) {
 				continue
 			}
 			for _, spec := range s.file.Imports {
-				name := imported(spec)
+				name := importPathOf(spec)
 				host, _, _ := strings.Cut(name, "/")
-				dir, isOurs := ours(name)
+				dir, isOurs := localDir(name)
 				switch {
 				case isOurs && !slices.Contains(reached, dir):
 					reached = append(reached, dir)
 				case !isOurs && strings.Contains(host, ".") && !within(name, "github.com/yuin/gopher-lua"):
-					t.Error(s.violation(spec.Pos(), "imports %s, and the root's tests reach this file: every user would download it", name))
+					t.Error(s.violation(spec.Pos(), "imports %s: the root's tests would make users download it", name))
 				}
 			}
 		}

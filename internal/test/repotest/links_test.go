@@ -39,11 +39,12 @@ var (
 	mention = regexp.MustCompile(`(?:https?://)?[\w./-]*\w\.md\b(?:#[\w-]+)?`)
 
 	// rootOfRepository matches what stands for the root: on GitHub, and where the packages install the manual.
-	rootOfRepository = regexp.MustCompile(`^(?:https://` + regexp.QuoteMeta(modulePath) + `/(?:blob|tree)/main|(?:/usr/)?share/doc/lockkeeper)/`)
+	rootOfRepository = regexp.MustCompile(
+		`^(?:https://` + regexp.QuoteMeta(modulePath) + `/(?:blob|tree)/main|(?:/usr/)?share/doc/lockkeeper)/`)
 )
 
-// A tree has all files and folders of a repository by their paths, with the contents of the text files. Unlike some
-// file systems, it tells upper case from lower case, as GitHub does.
+// A tree maps the path of every file and directory to its contents, which are empty except for text files. Like
+// GitHub, and unlike some file systems, it is case-sensitive.
 type tree map[string]string
 
 func readTree(t *testing.T, root fs.FS) tree {
@@ -53,9 +54,11 @@ func readTree(t *testing.T, root fs.FS) tree {
 		if err != nil {
 			return err
 		}
-		if isHidden := name != "." && strings.HasPrefix(d.Name(), "."); d.IsDir() && (name == "dist" || isHidden && name != ".ci" && name != ".github") {
+		isHidden := name != "." && strings.HasPrefix(d.Name(), ".")
+		if d.IsDir() && (name == "dist" || isHidden && name != ".ci" && name != ".github") {
 			return fs.SkipDir
 		}
+
 		var text []byte
 		if !d.IsDir() && textFile.MatchString(name) && name != linksTest {
 			text, err = fs.ReadFile(root, name)
@@ -69,7 +72,9 @@ func readTree(t *testing.T, root fs.FS) tree {
 
 // blank removes the matches of a pattern from a text, except for their line breaks.
 func blank(pattern *regexp.Regexp, text string) string {
-	return pattern.ReplaceAllStringFunc(text, func(match string) string { return " " + strings.Repeat("\n", strings.Count(match, "\n")) })
+	return pattern.ReplaceAllStringFunc(text, func(match string) string {
+		return " " + strings.Repeat("\n", strings.Count(match, "\n"))
+	})
 }
 
 // anchorsOf returns the anchors that GitHub gives to a page.
@@ -91,7 +96,7 @@ func anchorsOf(page string) (anchors []string) {
 	return anchors
 }
 
-// A reference is a link or a mention. It is alive if one of its files exists and has the anchor.
+// A reference is a link or a mention. It is valid if one of its files exists and has the anchor.
 type reference struct {
 	line         int
 	text, anchor string
@@ -114,7 +119,7 @@ func linksOf(page, text string) (links []reference) {
 			default:
 				file = path.Join(path.Dir(page), file)
 			}
-			links = append(links, reference{i + 1, target, anchor, []string{file}})
+			links = append(links, reference{line: i + 1, text: target, anchor: anchor, files: []string{file}})
 		}
 	}
 	return links
@@ -136,8 +141,9 @@ func mentionsIn(text string, pages []string) (mentions []reference) {
 			case strings.Contains(file, "://"): // another site
 				continue
 			default:
-				end := "/" + strings.TrimLeft(file, "./")
-				r.files = slices.DeleteFunc(slices.Clone(pages), func(page string) bool { return !strings.HasSuffix("/"+page, end) })
+				suffix := "/" + strings.TrimLeft(file, "./")
+				isOtherPage := func(page string) bool { return !strings.HasSuffix("/"+page, suffix) }
+				r.files = slices.DeleteFunc(slices.Clone(pages), isOtherPage)
 			}
 			mentions = append(mentions, r)
 		}
@@ -177,6 +183,7 @@ func (files tree) deadLinks() (dead []string) {
 			}
 		}
 	}
+
 	index := linksOf(indexPage, files[indexPage])
 	for _, page := range pages {
 		isListed := slices.ContainsFunc(index, func(r reference) bool { return r.files[0] == page })
@@ -195,52 +202,75 @@ func TestNoDeadLinks(t *testing.T) {
 	}
 }
 
-// Whoever gets an alert needs to know where to read on.
 func TestAlertsLinkToTheManual(t *testing.T) {
 	text, err := os.ReadFile("packaging/prometheus/alerts.yaml")
 	require.NoError(t, err)
+
 	for _, alert := range strings.Split(string(text), "- alert: ")[1:] {
-		if name, _, _ := strings.Cut(alert, "\n"); !strings.Contains(alert, "runbook_url: https://"+modulePath+"/blob/main/docs/") {
-			t.Errorf("%s has no runbook_url in the manual", name)
-		}
+		assert.Contains(t, alert, "runbook_url: https://"+modulePath+"/blob/main/docs/")
 	}
 }
 
-// A check that can't fail is useless.
-func TestLinksSeeViolations(t *testing.T) {
+func TestLinkCheckDetectsViolations(t *testing.T) {
 	const (
 		site  = "https://" + modulePath + "/blob/main/"
 		index = "[Locks](guides/locks.md#wait)\n"
 		locks = "# Locks\n## Wait\n## Wait\n## What `Try` can't do, and [why](#wait)?\n<a id=\"old\"></a>\n```sh\n# a comment\n```\n"
 	)
-	for _, tt := range []struct{ file, text, want string }{
-		{"README.md", "[a](docs/guides/locks.md#wait-1) [b](docs/guides/locks.md#what-try-cant-do-and-why) [c](docs/guides/locks.md#old)", ""},
-		{"README.md", "# Top\n[a](#top) [b](docs/guides/) [c](https://example.com/A.md) `[d](gone)`\n```\n[e](gone)\n```", ""},
-		{"README.md", "\n[a](docs/gone.md)", "README.md:2: docs/gone.md: no such file"},
-		{"README.md", "[a](docs/guides/LOCKS.md)", "README.md:1: docs/guides/LOCKS.md: no such file"},
-		{"README.md", "[a](guides/locks.md)", "README.md:1: guides/locks.md: no such file"},
-		{"README.md", "[`a`](docs/guides/locks.md#wait-2)", "README.md:1: docs/guides/locks.md#wait-2: no such heading"},
-		{"README.md", "[a](docs/guides/locks.md#a-comment)", "README.md:1: docs/guides/locks.md#a-comment: no such heading"},
-		{"README.md", "[a](#wait)", "README.md:1: #wait: no such heading"},
-		{"README.md", "[a]: examples/", "README.md:1: examples/: no such file"},
-		{"README.md", `<img src="docs/page.png">`, "README.md:1: docs/page.png: no such file"},
-		{"README.md", "[a](" + site + "gone.go)", "README.md:1: " + site + "gone.go: no such file"},
-		{"README.md", "[LOCKS.md](docs/guides/locks.md)", "README.md:1: LOCKS.md: no such file"},
-		{"docs/guides/locks.md", locks + "[a](../../../README.md)", "docs/guides/locks.md:9: ../../../README.md: no such file"},
+	for _, tt := range []struct{ name, file, text, want string }{
+		{name: "valid anchors", file: "README.md",
+			text: "[a](docs/guides/locks.md#wait-1) [b](docs/guides/locks.md#what-try-cant-do-and-why) [c](docs/guides/locks.md#old)"},
+		{name: "valid and ignored links", file: "README.md",
+			text: "# Top\n[a](#top) [b](docs/guides/) [c](https://example.com/A.md) `[d](gone)`\n```\n[e](gone)\n```"},
+		{name: "missing page", file: "README.md", text: "\n[a](docs/gone.md)",
+			want: "README.md:2: docs/gone.md: no such file"},
+		{name: "wrong case", file: "README.md", text: "[a](docs/guides/LOCKS.md)",
+			want: "README.md:1: docs/guides/LOCKS.md: no such file"},
+		{name: "wrong directory", file: "README.md", text: "[a](guides/locks.md)",
+			want: "README.md:1: guides/locks.md: no such file"},
+		{name: "too few duplicate headings", file: "README.md", text: "[`a`](docs/guides/locks.md#wait-2)",
+			want: "README.md:1: docs/guides/locks.md#wait-2: no such heading"},
+		{name: "comment in a code block", file: "README.md", text: "[a](docs/guides/locks.md#a-comment)",
+			want: "README.md:1: docs/guides/locks.md#a-comment: no such heading"},
+		{name: "anchor of another page", file: "README.md", text: "[a](#wait)",
+			want: "README.md:1: #wait: no such heading"},
+		{name: "link definition", file: "README.md", text: "[a]: examples/",
+			want: "README.md:1: examples/: no such file"},
+		{name: "image", file: "README.md", text: `<img src="docs/page.png">`,
+			want: "README.md:1: docs/page.png: no such file"},
+		{name: "GitHub URL", file: "README.md", text: "[a](" + site + "gone.go)",
+			want: "README.md:1: " + site + "gone.go: no such file"},
+		{name: "stale link text", file: "README.md", text: "[LOCKS.md](docs/guides/locks.md)",
+			want: "README.md:1: LOCKS.md: no such file"},
+		{name: "outside the repository", file: "docs/guides/locks.md", text: locks + "[a](../../../README.md)",
+			want: "docs/guides/locks.md:9: ../../../README.md: no such file"},
 
-		{"a.go", `// See docs/guides/locks.md#wait, "../../docs/guides/locks.md", "locks.md" and https://example.com/docs/gone.md.`, ""},
-		{"a.go", "// See docs/LOCKS.md.", "a.go:1: docs/LOCKS.md: no such file"},
-		{"a.go", `const hint = "docs/guides/locks.md#rights lists them"`, "a.go:1: docs/guides/locks.md#rights: no such heading"},
-		{"lua/a.lua", "-- see docs/locks.md", "lua/a.lua:1: docs/locks.md: no such file"},
-		{"help.txt", "LOCKS.md lists the checks.", "help.txt:1: LOCKS.md: no such file"},
-		{"a.service", "# /usr/share/doc/lockkeeper/docs/gone.md", "a.service:1: /usr/share/doc/lockkeeper/docs/gone.md: no such file"},
-		{"alerts.yaml", "runbook_url: " + site + "docs/guides/locks.md#wait", ""},
-		{"alerts.yaml", "runbook_url: " + site + "docs/guides/locks.md#gone", "alerts.yaml:1: " + site + "docs/guides/locks.md#gone: no such heading"},
+		{name: "valid mentions", file: "a.go",
+			text: `// See docs/guides/locks.md#wait, "../../docs/guides/locks.md", "locks.md" and https://example.com/docs/gone.md.`},
+		{name: "Go comment", file: "a.go", text: "// See docs/LOCKS.md.",
+			want: "a.go:1: docs/LOCKS.md: no such file"},
+		{name: "Go string", file: "a.go", text: `const hint = "docs/guides/locks.md#rights lists them"`,
+			want: "a.go:1: docs/guides/locks.md#rights: no such heading"},
+		{name: "Lua comment", file: "lua/a.lua", text: "-- see docs/locks.md",
+			want: "lua/a.lua:1: docs/locks.md: no such file"},
+		{name: "help text", file: "help.txt", text: "LOCKS.md lists the checks.",
+			want: "help.txt:1: LOCKS.md: no such file"},
+		{name: "installed path", file: "a.service", text: "# /usr/share/doc/lockkeeper/docs/gone.md",
+			want: "a.service:1: /usr/share/doc/lockkeeper/docs/gone.md: no such file"},
+		{name: "valid runbook", file: "alerts.yaml", text: "runbook_url: " + site + "docs/guides/locks.md#wait"},
+		{name: "dead runbook", file: "alerts.yaml", text: "runbook_url: " + site + "docs/guides/locks.md#gone",
+			want: "alerts.yaml:1: " + site + "docs/guides/locks.md#gone: no such heading"},
 
-		{"docs/guides/new.md", "# New", "docs/README.md has no link to docs/guides/new.md"},
+		{name: "page not in the index", file: "docs/guides/new.md", text: "# New",
+			want: "docs/README.md has no link to docs/guides/new.md"},
 	} {
-		root := fstest.MapFS{indexPage: {Data: []byte(index)}, "docs/guides/locks.md": {Data: []byte(locks)}}
-		root[tt.file] = &fstest.MapFile{Data: []byte(tt.text)}
-		assert.Equal(t, strings.Join(readTree(t, root).deadLinks(), "\n"), tt.want, tt.file, tt.text)
+		t.Run(tt.name, func(t *testing.T) {
+			root := fstest.MapFS{indexPage: {Data: []byte(index)}, "docs/guides/locks.md": {Data: []byte(locks)}}
+			root[tt.file] = &fstest.MapFile{Data: []byte(tt.text)}
+
+			dead := readTree(t, root).deadLinks()
+
+			assert.Equal(t, strings.Join(dead, "\n"), tt.want)
+		})
 	}
 }

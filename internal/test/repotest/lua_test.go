@@ -50,9 +50,7 @@ func TestScriptsUseNoUndefinedGlobals(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			for _, source := range assembleVariants(name) {
-				if got := undefinedGlobals(t, source); len(got) > 0 {
-					t.Errorf("got undefined globals %q, want none", got)
-				}
+				assert.Len(t, undefinedGlobals(t, source), 0, "undefined globals")
 			}
 		})
 	}
@@ -103,17 +101,21 @@ func undefinedGlobals(t *testing.T, source string) []string {
 	return slices.Compact(names)
 }
 
-func TestUndefinedGlobals(t *testing.T) {
+func TestLuaCheckDetectsUndefinedGlobals(t *testing.T) {
 	for name, tt := range map[string]struct {
 		source string
 		want   []string
 	}{
-		"locals and built-ins":       {"local key = KEYS[1] return redis.call('GET', key)", nil},
-		"typo in a nested function":  {"local key local function f() return function() return kye end end", []string{"kye"}},
-		"assignment without local":   {"count = 1", []string{"count"}},
-		"assignment to a built-in":   {"type = 'hash'", []string{"type"}},
-		"use before the declaration": {"local function f() return g() end local function g() end", []string{"g"}},
-		"use outside the block":      {"if ARGV[1] then local n = 1 end return n", []string{"n"}},
+		"locals and built-ins":     {source: "local key = KEYS[1] return redis.call('GET', key)"},
+		"assignment without local": {source: "count = 1", want: []string{"count"}},
+		"assignment to a built-in": {source: "type = 'hash'", want: []string{"type"}},
+		"use outside the block":    {source: "if ARGV[1] then local n = 1 end return n", want: []string{"n"}},
+		"typo in a nested function": {
+			source: "local key local function f() return function() return kye end end", want: []string{"kye"},
+		},
+		"use before the declaration": {
+			source: "local function f() return g() end local function g() end", want: []string{"g"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			assert.SliceEqual(t, undefinedGlobals(t, tt.source), tt.want)

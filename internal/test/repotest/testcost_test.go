@@ -19,7 +19,8 @@ func checkBulkTests(sources []source) (violations []string) {
 			found = 0
 		}
 		if strings.Count(s.text, "testcost.Bulk(") > found {
-			violations = append(violations, s.violation(s.file.Package, "testcost.Bulk(t) must be the first line of a test function outside lab"))
+			violations = append(violations, s.violation(s.file.Package,
+				"testcost.Bulk(t) must be the first line of a test function outside lab"))
 		}
 	}
 	return violations
