@@ -39,6 +39,18 @@ func ViewTotals(keys string, takes, adds bool) flush.Mapping {
 	return m
 }
 
+// ViewIncrements consumes counters and adds them to post.views.
+func ViewIncrements(keys string) flush.Mapping {
+	const takes, adds = true, true
+	return ViewTotals(keys, takes, adds)
+}
+
+// LatestViews consumes values and overwrites post.views.
+func LatestViews(keys string) flush.Mapping {
+	const takes, adds = true, false
+	return ViewTotals(keys, takes, adds)
+}
+
 // SelectCounts reads the table counts.
 const SelectCounts = "SELECT n FROM counts ORDER BY id"
 

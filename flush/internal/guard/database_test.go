@@ -247,7 +247,8 @@ func TestReplacedDatabaseFileLosesNoChange(t *testing.T) {
 
 func TestCopyOfDatabaseIsStillRejectedAfterFlushDB(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), viewIncrements("views:{id}")).CreatePosts()
+	views := flushtest.ViewIncrements("views:{id}")
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), views).CreatePosts()
 	env.RunPass()
 	copied := copyTo(env, storetest.NewDatabase(t, env.Database.Kind.String())).CreatePosts()
 

@@ -13,18 +13,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// viewIncrements consumes counters and adds them to post.views.
-func viewIncrements(keys string) flush.Mapping {
-	const takes, adds = true, true
-	return flushtest.ViewTotals(keys, takes, adds)
-}
-
-// latestViews consumes values and overwrites post.views.
-func latestViews(keys string) flush.Mapping {
-	const takes, adds = true, false
-	return flushtest.ViewTotals(keys, takes, adds)
-}
-
 func TestFlushDBDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -56,7 +44,7 @@ func TestFlushDBDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 func TestFlushDBHidesNoEditAndNoPause(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(env *flushtest.Env){
-		"an edit": func(env *flushtest.Env) { env.EditMappings(latestViews("views:{id}")) },
+		"an edit": func(env *flushtest.Env) { env.EditMappings(flushtest.LatestViews("views:{id}")) },
 		"a pause": func(env *flushtest.Env) {
 			pause := flush.Pause{Table: "post", Reason: "a migration"}
 			env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(env.T.Context(), pause))
@@ -66,7 +54,7 @@ func TestFlushDBHidesNoEditAndNoPause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			rdb := flushtest.NewClient(t, redistest.Start(t).Addr())
-			env := flushtest.NewEnv(t, rdb, viewIncrements("views:{id}")).CreatePosts()
+			env := flushtest.NewEnv(t, rdb, flushtest.ViewIncrements("views:{id}")).CreatePosts()
 			env.RunPass()
 
 			change(env)

@@ -117,7 +117,8 @@ func TestDrainNoticesARestoredDatabase(t *testing.T) {
 func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the wait for the worker's check")
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), viewIncrements("views:{id}"), flushtest.Players()).CreatePosts()
+	views := flushtest.ViewIncrements("views:{id}")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), views, flushtest.Players()).CreatePosts()
 	env.Do("INCR", "views:1")
 	session := env.NewSession()
 	env.RunPassWith(session)

@@ -13,7 +13,7 @@ func TestEditDuringUpgradeIsDetected(t *testing.T) {
 	t.Parallel()
 	mirror := flushtest.Players()
 	mirror.Columns = mirror.Columns[:1]
-	totals, increments := mirroredViews("views:{id}"), viewIncrements("views:{id}")
+	totals, increments := mirroredViews("views:{id}"), flushtest.ViewIncrements("views:{id}")
 	for name, tt := range map[string]struct {
 		before, after []flush.Mapping
 		pauses        []string
@@ -60,7 +60,7 @@ func TestLoadRecordsTheMeanings(t *testing.T) {
 	env.Do("FLUSHALL")
 	env.Load(flush.LoadOptions{})
 
-	env.EditMappings(viewIncrements("views:{id}"))
+	env.EditMappings(flushtest.ViewIncrements("views:{id}"))
 	env.RunPass()
 
 	env.AssertPauses("post*")

@@ -122,7 +122,8 @@ func TestSecondJobPausesIfItsKeysOverlap(t *testing.T) {
 		m.Columns = []flush.Column{{Name: name, Type: flush.Int64, Merge: flush.Add}}
 		return m
 	}
-	first := flushtest.NewEnv(t, flushtest.StartRedis(t), viewIncrements("views:{id}"), fieldOf("likes")).CreatePosts()
+	views := flushtest.ViewIncrements("views:{id}")
+	first := flushtest.NewEnv(t, flushtest.StartRedis(t), views, fieldOf("likes")).CreatePosts()
 	first.StartWorker("first", first.Sink, nil)
 	first.WaitForStatus("it is active", func(s flush.Status) bool {
 		return len(s.Members) == 1 && s.Members[0].Epoch > 0
@@ -132,9 +133,9 @@ func TestSecondJobPausesIfItsKeysOverlap(t *testing.T) {
 		mapping flush.Mapping
 		pauses  []string
 	}{
-		"takes":         {mapping: viewIncrements("views:{id}"), pauses: []string{"post*"}},
+		"takes":         {mapping: flushtest.ViewIncrements("views:{id}"), pauses: []string{"post*"}},
 		"mirrors":       {mapping: mirroredViews("views:{id*}"), pauses: []string{"post*"}},
-		"other-keys":    {mapping: viewIncrements("views:{id}:week")},
+		"other-keys":    {mapping: flushtest.ViewIncrements("views:{id}:week")},
 		"another-field": {mapping: fieldOf("views")},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -309,7 +310,7 @@ func TestRemovedJobLeavesItsKeysToTheNext(t *testing.T) {
 
 func TestRemovedJobStillProtectsItsRows(t *testing.T) {
 	t.Parallel()
-	old := flushtest.NewEnv(t, flushtest.StartRedis(t), viewIncrements("views:{id}")).CreatePosts()
+	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewIncrements("views:{id}")).CreatePosts()
 	old.RunPass()
 	removeJob(old)
 

@@ -9,18 +9,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// viewIncrements consumes counters and adds them to post.views.
-func viewIncrements(keys string) flush.Mapping {
-	const takes, adds = true, true
-	return flushtest.ViewTotals(keys, takes, adds)
-}
-
-// latestViews consumes values and overwrites post.views.
-func latestViews(keys string) flush.Mapping {
-	const takes, adds = true, false
-	return flushtest.ViewTotals(keys, takes, adds)
-}
-
 // mirroredViews copies totals to post.views.
 func mirroredViews(keys string) flush.Mapping {
 	const takes, adds = false, false
@@ -39,8 +27,8 @@ func viewsBySQL(expression string) flush.Mapping {
 func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 	t.Parallel()
 	totals := mirroredViews("views:{id}")
-	increments := viewIncrements("views:{id}")
-	lastValues := latestViews("views:{id}")
+	increments := flushtest.ViewIncrements("views:{id}")
+	lastValues := flushtest.LatestViews("views:{id}")
 	wider := mirroredViews("views:{id*}")
 	for name, tt := range map[string]struct {
 		before, after flush.Mapping
@@ -103,7 +91,7 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 
 func TestHarmlessEditsPauseNothing(t *testing.T) {
 	t.Parallel()
-	counter := viewIncrements("views:{id}")
+	counter := flushtest.ViewIncrements("views:{id}")
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), counter, flushtest.Players()).CreatePosts()
 	env.RunPass()
 
@@ -134,10 +122,10 @@ func TestHarmlessEditsPauseNothing(t *testing.T) {
 
 func TestAcceptanceIsForOneChange(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), viewIncrements("views:{id}")).CreatePosts()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewIncrements("views:{id}")).CreatePosts()
 	env.RunPass()
 
-	env.EditMappings(latestViews("views:{id}"))
+	env.EditMappings(flushtest.LatestViews("views:{id}"))
 	session := env.NewSession()
 	env.Do("SET", "views:1", 5)
 	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post", Reason: "a migration"}))

@@ -267,8 +267,7 @@ func TestWorkerConsumesUnmarkedKeysOnCluster(t *testing.T) {
 // With follow, a mark may be the only notification that the worker receives for a key.
 func TestMarksOfTakenKeysOutlastAnOutage(t *testing.T) {
 	t.Parallel()
-	const takes, adds = true, true
-	m := flushtest.ViewTotals("views:{id}", takes, adds)
+	m := flushtest.ViewIncrements("views:{id}")
 	m.Scan = 100 * flushtest.Timeout // no scan finds the keys
 	m.NoRow = flush.NoRowDrop
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()

@@ -319,8 +319,7 @@ func TestFoundRowOutlastsTheWorkerUntilAnEdit(t *testing.T) {
 
 func TestDropNeedsOneFoundRow(t *testing.T) {
 	t.Parallel()
-	const takes, adds = true, true
-	m := flushtest.ViewTotals("views:{id}", takes, adds)
+	m := flushtest.ViewIncrements("views:{id}")
 	m.NoRow = flush.NoRowDrop
 	viewPosts := func(env *flushtest.Env, from, to int) {
 		for id := from; id < to; id++ {
