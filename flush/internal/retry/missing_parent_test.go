@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestAttemptsForMissingParent(t *testing.T) {
@@ -94,4 +96,60 @@ func TestWaitStartsOverForAnotherParent(t *testing.T) {
 		f.list.RecordChild(&f.plan, change, tt.parent)
 		assert.Equal(t, f.list.FirstRead(&f.plan, change).Sub(start), tt.want, "first read with the parent "+tt.parent)
 	}
+}
+
+func TestDirtyKeyWaitsWhileItsParentMayArrive(t *testing.T) {
+	const usedByTheWait = 3
+	cases := map[string]struct {
+		drops            bool
+		wantAttemptsLeft int
+	}{
+		"park": {wantAttemptsLeft: retry.MaxAttempts - usedByTheWait},
+		"drop": {drops: true, wantAttemptsLeft: 1},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture()
+			f.route.DropsMissingParents = tc.drops
+			change := f.dirtyRow(1)
+
+			for range 2 * retry.MaxAttempts {
+				require.True(t, f.list.TryWaitForParent(&f.plan, change, batch.RowMayArrive, f.now, f.now))
+			}
+
+			for attempt := 1; attempt <= tc.wantAttemptsLeft; attempt++ {
+				waits := f.list.TryWaitForParent(&f.plan, change, batch.RowIsGone, f.now, f.now)
+				assert.Equal(t, waits, attempt < tc.wantAttemptsLeft, "attempt", attempt)
+			}
+		})
+	}
+}
+
+func TestRetryOfParkedOrphanWaitsOnlyIfItCouldBeDropped(t *testing.T) {
+	for name, drops := range map[string]bool{"park": false, "drop": true} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture()
+			f.route.DropsMissingParents = drops
+			f.queue.AddRequest(ledger.Request{ID: entryID(1)})
+			f.nextBatch(time.Hour)
+			change := f.consumedRow(1)
+
+			assert.Equal(t, f.plan.StaysParked(change), !drops)
+			assert.Equal(t, f.list.TryWaitForParent(&f.plan, change, batch.RowIsGone, f.now, f.now), drops)
+		})
+	}
+}
+
+func TestEarlierRejectionsDoNotGetAnOrphanDroppedWithoutAWait(t *testing.T) {
+	f := newFixture()
+	f.route.IgnoresOrder = true
+	f.route.DropsMissingParents = true
+	for range retry.MaxAttempts - 1 {
+		change := f.consumedRow(1)
+		reject(change)
+		f.park(change)
+		f.nextBatch(retry.MinDelay)
+	}
+
+	assert.True(t, f.list.TryWaitForParent(&f.plan, f.consumedRow(1), batch.RowIsGone, f.now, f.now))
 }

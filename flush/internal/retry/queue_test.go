@@ -100,3 +100,16 @@ func TestEntryBehindAnOrphanHasNoRetryOfItsOwn(t *testing.T) {
 		})
 	}
 }
+
+// Drains and other jobs use these IDs to tell whether an entry from before their cutoff is still waiting.
+func TestBacklogReportsOldestAndNewestEntry(t *testing.T) {
+	f := newFixture()
+	for n := range int64(3) {
+		change := f.consumedRow(n)
+		change.AwaitRow()
+		f.park(change)
+	}
+	f.nextBatch(0)
+
+	assert.Equal(t, f.queue.Backlog()["orders"], ledger.BusyList{Entries: 3, FirstID: entryID(0), LastID: entryID(2)})
+}
