@@ -57,3 +57,26 @@ func TestOnlyTheLatestEpochAcknowledges(t *testing.T) {
 	require.NoError(t, err)
 	l.requirePage()
 }
+
+// Otherwise, a retry would treat the key as merely updated, and its row would never be deleted.
+func TestParkingAKeyAgainKeepsItsPendingDelete(t *testing.T) {
+	for name, hasParkedDelete := range map[string]bool{"parked delete": true, "parked update": false} {
+		t.Run(name, func(t *testing.T) {
+			l := newLedger(t)
+			l.change("a")
+			page := l.requirePage("a")
+			mark := page.Marks[0]
+			mark.HasParkedDelete = hasParkedDelete
+			ack := ledger.NewAck(page)
+			ack.Park(mark, ledger.Cause{Reason: "too long", Version: mark.Version})
+
+			_, err := l.Acknowledge(t.Context(), firstEpoch, &ack)
+			require.NoError(t, err)
+
+			parked, err := l.GetParked(t.Context(), page.Keys())
+			require.NoError(t, err)
+			require.Len(t, parked, 1)
+			assert.Equal(t, ledger.Mark{Version: parked[0].Version}.IsDelete(), hasParkedDelete)
+		})
+	}
+}
