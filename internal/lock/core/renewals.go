@@ -74,9 +74,6 @@ func (l *Lease) Limit(now Instant, longest time.Duration) {
 // Until returns when validity ends unless a renewal succeeds.
 func (l *Lease) Until() Instant { return l.until }
 
-// Proven is Until without the limit of the turn.
-func (l *Lease) Proven() Instant { return l.proven }
-
 // Terms returns the terms of the lease.
 func (l *Lease) Terms() Terms { return l.terms }
 

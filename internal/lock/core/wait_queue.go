@@ -57,7 +57,6 @@ type QueuePosition struct {
 
 	isOnServer     bool // Redis has confirmed the queue position or granted the lock
 	isGranted      bool // the server's last response or message was a grant
-	waitersAhead   int  // as of the last reply
 	missedHandoffs int  // handoffs that came too late to be relied on
 	isWanted       bool // another process waits for this owner
 
@@ -431,7 +430,6 @@ func (wq *WaitQueue) noteStillWaiting(req Request, r Reply) {
 	wq.position.heldFence = r.Fence
 	wq.position.isOnServer = true
 	wq.position.isGranted = false
-	wq.position.waitersAhead = r.Before
 	if wq.position.Unanswered.Count == 0 { // only a handoff can grant the lock now
 		wq.position.longestTTL = req.Kind.Terms.Handoff().TTL
 	}
