@@ -174,6 +174,15 @@ func (q *queueFixture) removeWaiter(waiter *core.Waiter) core.Action {
 	return action
 }
 
+// withdraw removes the last call, and returns the undo of its queue position.
+func (q *queueFixture) withdraw(now core.Instant, waiter *core.Waiter) core.Undo {
+	q.t.Helper()
+	position := q.removeWaiter(waiter).Position
+	undo := core.NewUndo(now, position.Unanswered, waiter.Kind.Terms.TTL)
+	undo.Withdraws(position)
+	return undo
+}
+
 // A turnEnd is the result of WaitQueue.Done.
 type turnEnd struct {
 	next   *core.Waiter

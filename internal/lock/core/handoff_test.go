@@ -257,3 +257,10 @@ func TestCountOfMissedHandoffsRestartsAtBackOfQueue(t *testing.T) {
 
 	assert.SliceEqual(t, since, []int64{held.Server, held.Server, 0, held.Server, held.Server, 0})
 }
+
+func TestHandoffIsNotUsedIfCallNeedsWholeMargin(t *testing.T) {
+	queue := newQueue(t)
+	queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: time.Minute, Margin: 6 * time.Second}, WholeMargin: true})
+
+	assert.Equal(t, queue.handOff(at(10), "o1", newGrant(5)), askAction)
+}

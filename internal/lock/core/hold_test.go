@@ -501,3 +501,55 @@ func TestTimeLimitForPassesStartsAtTake(t *testing.T) {
 
 	assert.Equal(t, queue.endTurn(at(taken+1)), turnEnd{next: waiter})
 }
+
+func TestHoldDoesNotPassWhileWriteMayRun(t *testing.T) {
+	queue := newHoldingQueue(t, newGrant(1))
+	second := queue.addWaiter(at(1), kind)
+	queue.addWaiter(at(1), kind)
+
+	queue.Hold().BeginWrite()
+	queue.Hold().EndWrite()
+	require.Equal(t, queue.endTurn(at(2)), turnEnd{next: second})
+
+	queue.Hold().BeginWrite()
+	assert.Equal(t, queue.endTurn(at(3)), releaseAndRejoin)
+}
+
+// Redis never shortens a TTL, so after a crash the lock would outlast the TTL that the next call chose.
+func TestHoldDoesNotPassOnceItHasHadLongerTTL(t *testing.T) {
+	for name, tt := range map[string]struct {
+		changes  []core.Terms
+		wantPass bool
+	}{
+		"unchanged":            {changes: []core.Terms{terms}, wantPass: true},
+		"extended":             {changes: []core.Terms{longTerms}},
+		"restored":             {changes: []core.Terms{longTerms, terms}},
+		"restored and renewed": {changes: []core.Terms{longTerms, terms, terms}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			queue := newHoldingQueue(t, newGrant(1))
+			waiter := queue.addWaiter(at(1), kind)
+
+			for _, change := range tt.changes {
+				queue.Hold().ChangeTerms(change)
+			}
+
+			assert.Equal(t, queue.endTurn(at(2)).next == waiter, tt.wantPass)
+		})
+	}
+}
+
+func TestTokenRaisedForEarlierTurnEndsPassesAndIsNotReused(t *testing.T) {
+	const raised = 100_000
+	queue := newHoldingQueue(t, newGrant(1))
+	second := queue.addWaiter(at(1), kind)
+	queue.addWaiter(at(1), kind)
+	require.Equal(t, queue.endTurn(at(2)), turnEnd{next: second})
+
+	const isForCurrentTurn = false
+	queue.Hold().Raise(raised, isForCurrentTurn)
+
+	assert.Equal(t, queue.Hold().Fence(), 2)
+	assert.Equal(t, queue.Hold().Used(), raised)
+	assert.Equal(t, queue.endTurn(at(3)), releaseAndRejoin)
+}

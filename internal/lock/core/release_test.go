@@ -77,3 +77,15 @@ func TestReleaseStartedAfterDeadlineIsNotRetried(t *testing.T) {
 
 	assertStep(t, release.Failed(at(20), mayHaveRun), core.GiveUp, 0)
 }
+
+func TestHurriedReleaseIsRetriedOnce(t *testing.T) {
+	graceEnd := at(700)
+	release := core.NewRelease(at(5000))
+
+	release.Hurry(graceEnd)
+
+	assertStep(t, release.Start(0), core.Send, graceEnd)
+	assertStep(t, release.Failed(0, mayHaveRun), core.Sleep, at(minBackoff))
+	assertStep(t, release.Resume(at(minBackoff)), core.Send, graceEnd)
+	assertStep(t, release.Failed(at(30), mayHaveRun), core.GiveUp, 0)
+}

@@ -240,9 +240,7 @@ func TestUndoIsOptionalOnlyIfOwnerWasLastSeenWaiting(t *testing.T) {
 				queue.reply(now, req, reply)
 			}
 
-			position := queue.removeWaiter(waiter).Position
-			undo := core.NewUndo(now, position.Unanswered, terms.TTL)
-			undo.Withdraws(position)
+			undo := queue.withdraw(now, waiter)
 
 			assert.Equal(t, undo.IsOptional(now), tt.wantOptional)
 			assert.Equal(t, undo.IsOptional(at(11_000)), tt.wantOptional, "after a long outage")
@@ -288,4 +286,48 @@ func TestUndoGivesUpAfterRepeatedRejections(t *testing.T) {
 	}
 
 	assertStep(t, undo.Refused(0), core.GiveUp, 0)
+}
+
+func TestUndoIsRequiredAfterUnusedHandoff(t *testing.T) {
+	queue := newQueue(t)
+	waiter := queue.waitInRedis(kind)
+	tooLate := at(700)
+	require.Equal(t, queue.handOff(tooLate, "o1", newGrant(5)), askAction)
+
+	undo := queue.withdraw(tooLate, waiter)
+
+	assert.False(t, undo.IsOptional(tooLate), "the owner may hold the lock")
+}
+
+func TestUndoIsRequiredAfterLateGrant(t *testing.T) {
+	queue := newQueue(t)
+	undo := queue.withdraw(at(2), queue.waitInRedis(kind))
+
+	undo.Granted()
+
+	assert.False(t, undo.IsOptional(at(2)), "the owner holds the lock")
+}
+
+func TestUndoIsRequiredWhileLostFirstRequestMayHoldLock(t *testing.T) {
+	const requestTimeout = 3000
+	for name, tt := range map[string]struct {
+		ttl          time.Duration
+		optionalFrom core.Instant
+	}{
+		"default TTL": {ttl: 10 * time.Second, optionalFrom: at(10_000)},
+		"long TTL":    {ttl: time.Hour, optionalFrom: at(requestTimeout).Add(time.Hour)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			queue := newQueue(t)
+			waiter, _ := queue.addFirstWaiter(0, core.Kind{Terms: core.Terms{TTL: tt.ttl, Margin: time.Second}})
+
+			undo := queue.withdraw(at(1), waiter)
+
+			assert.False(t, undo.IsOptional(tt.optionalFrom-1), "the request may have acquired the lock")
+			assert.True(t, undo.IsOptional(tt.optionalFrom), "a shutdown must not wait any longer")
+
+			undo.Answered()
+			assert.True(t, undo.IsOptional(at(2)), "the request has ended without a grant")
+		})
+	}
 }

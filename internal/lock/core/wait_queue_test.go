@@ -477,6 +477,12 @@ func TestLateGrantIsAcceptedOnlyIfValidAndOwnerIsCurrent(t *testing.T) {
 		queue.assertIgnored(queue.RepliedLate(at(validity), req, grant))
 	})
 
+	t.Run("not a grant", func(t *testing.T) {
+		queue, _, req := setup(t)
+
+		queue.assertIgnored(queue.RepliedLate(at(600), req, held))
+	})
+
 	t.Run("contradicted by a later reply", func(t *testing.T) {
 		queue, _, req := setup(t)
 		queue.reply(at(530), queue.poll(at(525)), held)
@@ -545,4 +551,100 @@ func TestGrantWithShorterTTLOfDepartedCallIsRequestedAgainOnce(t *testing.T) {
 
 	assert.Equal(t, hold.Kind, longKind)
 	assertInstant(t, hold.Lease.Until(), at(1).Add(second.Kind.Terms.TTL-longTerms.Margin))
+}
+
+func TestSecondGrantForDepartedCallIsUsedIfItCanBeRenewedInTime(t *testing.T) {
+	const grantedTTL, earlyRenewal = 8000, 100
+	longer := core.Terms{TTL: 30 * time.Second, Margin: 3000 * ms}
+	sameTTL := core.Terms{TTL: grantedTTL * ms, Margin: 2500 * ms}
+	for _, tt := range []struct {
+		name      string
+		kind      core.Kind
+		repliedAt core.Instant
+		wantUntil core.Instant // 0 if the queue must not rely on the grant
+	}{
+		{name: "reduced margin", kind: core.Kind{Terms: longer}, wantUntil: at(grantedTTL * 3 / 4)},
+		{name: "whole margin", kind: core.Kind{Terms: longer, WholeMargin: true}, wantUntil: at(grantedTTL - 3000)},
+		{name: "same TTL", kind: core.Kind{Terms: sameTTL}, wantUntil: at(grantedTTL - 2500)},
+		{name: "too late to renew", kind: core.Kind{Terms: longer}, repliedAt: at(grantedTTL / 2)},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			queue := newQueue(t)
+			first, req := queue.addFirstWaiter(0, kind)
+			second := queue.addWaiter(0, core.Kind{Terms: core.Terms{TTL: grantedTTL * ms, Margin: 100 * ms}})
+			third := queue.addWaiter(0, tt.kind)
+			queue.removeWaiter(first)
+			queue.reply(0, req, granted(newGrant(1)))
+			req = queue.send(0)
+			queue.removeWaiter(second)
+
+			action := queue.reply(tt.repliedAt, req, granted(newGrant(1)))
+
+			if tt.wantUntil == 0 {
+				assert.Equal(t, action, askAction)
+				return
+			}
+			require.Equal(t, action.Serve, third)
+			lease := &queue.Hold().Lease
+			assertInstant(t, lease.Until(), tt.wantUntil)
+
+			keeper := new(core.Keeper)
+			keeper.Hold(lease)
+			assertTickIsIdle(t, keeper, at(earlyRenewal)-1)
+			assertTickRenews(t, keeper, at(earlyRenewal), lease)
+		})
+	}
+}
+
+func TestGrantForDepartedCallIsUndoneIfRetryIsRejected(t *testing.T) {
+	queue := newQueue(t)
+	first, req := queue.addFirstWaiter(0, kind)
+	queue.addWaiter(0, longKind)
+	queue.removeWaiter(first)
+	require.Equal(t, queue.reply(at(1), req, granted(newGrant(1))), askAction)
+
+	action := queue.reply(at(2), queue.send(at(1)), rejectedWithoutEffect)
+
+	assertDropped(t, action, "o1", 0)
+}
+
+func TestReplacementOwnerUsesItsFirstGrant(t *testing.T) {
+	for name, tt := range map[string]struct{ margin, wantTTL time.Duration }{
+		"small margin, reduced TTL": {margin: 100 * ms, wantTTL: time.Second * 7 / 8},
+		"large margin, full TTL":    {margin: 600 * ms, wantTTL: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			queue := newQueue(t)
+			first, req := queue.addFirstWaiter(0, longKind)
+			second := queue.addWaiter(0, core.Kind{Terms: core.Terms{TTL: time.Second, Margin: tt.margin}})
+			queue.removeWaiter(first)
+			queue.reply(at(1), req, granted(newGrant(1)))
+			queue.reply(at(2), queue.send(at(1)), held) // o1 has yet to be undone
+
+			hold := queue.grant(at(4), queue.poll(at(3)), second, newGrant(2))
+
+			assert.Equal(t, hold.Owner, "o2")
+			assertInstant(t, hold.Lease.Until(), at(3).Add(tt.wantTTL-tt.margin))
+		})
+	}
+}
+
+func TestClientPanicEndsWaitAndUndoesRequest(t *testing.T) {
+	queue := newQueue(t)
+	_, req := queue.addFirstWaiter(0, kind)
+
+	action := queue.reply(at(1), req, core.Reply{Answer: core.NoAnswer, Panicked: true})
+
+	assert.True(t, action.Fail, "the call must fail")
+	assertDropped(t, action, "o1", 1)
+}
+
+func TestGrantToFormerOwnerIsStaleDuringNextHold(t *testing.T) {
+	queue := newQueue(t)
+	first, oldReq := queue.addFirstWaiter(0, kind)
+	queue.removeWaiter(first)
+	second, req := queue.addFirstWaiter(at(1), kind)
+	queue.grant(at(2), req, second, newGrant(2))
+
+	queue.assertIgnored(queue.Replied(at(3), oldReq, granted(newGrant(1))))
 }
