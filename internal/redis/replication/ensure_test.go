@@ -41,9 +41,13 @@ func (c *frozenReplicaConn) EvalWait(
 	})
 }
 
-// dialSentinel connects to a mock Sentinel that monitors the primary of a frozenReplicaConn.
+// dialSentinel connects to a mock Sentinel that monitors a server with the run ID "primary", and one replica.
 func dialSentinel(context.Context, string, string) (net.Conn, error) {
-	const replicas, primary, peers = "*1\r\n*2\r\n+runid\r\n+replica\r\n", "*2\r\n+runid\r\n+primary\r\n", "*0\r\n"
+	const (
+		replicas = "*1\r\n*6\r\n+runid\r\n+replica\r\n+ip\r\n+127.0.0.1\r\n+port\r\n+1\r\n"
+		primary  = "*2\r\n+runid\r\n+primary\r\n"
+		peers    = "*0\r\n"
+	)
 	client, sentinel := net.Pipe()
 	go func() {
 		for request := make([]byte, 1024); ; {
@@ -56,10 +60,16 @@ func dialSentinel(context.Context, string, string) (net.Conn, error) {
 	return client, nil
 }
 
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
 // withFrozenReplica returns the Replicas of a frozenReplicaConn, whose Sentinel is reached through dial.
-func withFrozenReplica(dial func(context.Context, string, string) (net.Conn, error)) *replication.Replicas {
+func withFrozenReplica(dial dialFunc) *replication.Replicas {
 	conn := new(frozenReplicaConn)
 	conn.breaker = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
+	return withSentinel(conn, dial)
+}
+
+func withSentinel(conn script.Runner, dial dialFunc) *replication.Replicas {
 	return replication.NewReplicasWith(conn, replication.Policy{
 		Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dial},
 	})
@@ -109,4 +119,122 @@ func TestCallAfterCloseLeavesNoSentinelConnection(t *testing.T) {
 			_ = conn.Close() // ends the mock's goroutine if the check has failed
 		}
 	})
+}
+
+// A fakePrimary has one replica. Each script that it runs reports the state in its fields.
+type fakePrimary struct {
+	mu            sync.Mutex
+	runID, replID string
+	isReplicated  bool
+	err           error
+}
+
+func (p *fakePrimary) changeAfter(d time.Duration, change func(*fakePrimary)) {
+	time.AfterFunc(d, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		change(p)
+	})
+}
+
+func (p *fakePrimary) EvalWait(context.Context, string, []string, []string, int, time.Duration) (any, int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	offset, acknowledged := "1", 0
+	if p.isReplicated {
+		offset, acknowledged = "100", 1
+	}
+	info := "slave0:ip=127.0.0.1,port=1,state=online,offset=" + offset + "\nmaster_repl_offset:100\nmaster_replid:" + p.replID
+	return []any{info, p.runID, "reply of " + p.runID}, acknowledged, p.err
+}
+
+func (p *fakePrimary) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	reply, _, err := p.EvalWait(ctx, src, keys, args, 0, 0)
+	return reply, err
+}
+
+func (p *fakePrimary) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	return p.Eval(ctx, sha, keys, args)
+}
+
+// ensureOn calls Ensure on a primary whose Sentinel is reached through dial.
+func ensureOn(t *testing.T, primary *fakePrimary, dial dialFunc, need replication.Need) (any, error) {
+	r := withSentinel(primary, dial)
+	defer r.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	return r.Ensure(ctx, need, increment, []string{"key"}, nil)
+}
+
+func TestEnsureRerunsScriptOnNewPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := &fakePrimary{runID: "former primary", isReplicated: true}
+		primary.changeAfter(time.Second, func(p *fakePrimary) { p.runID = "primary" })
+
+		reply, err := ensureOn(t, primary, dialSentinel, replication.Need{})
+
+		assert.NoError(t, err)
+		assert.Equal(t, reply, "reply of primary")
+	})
+}
+
+func TestEnsureRejectsReplacedPrimaryEvenIfItsReplicaAcknowledges(t *testing.T) {
+	for name, need := range map[string]replication.Need{
+		"promotable replicas": {},
+		"one replica":         {AtLeast: 1},
+		"only the primary":    {OnlyPrimary: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const timeout, retryInterval = 10 * time.Second, 100 * time.Millisecond
+				start := time.Now()
+
+				_, err := ensureOn(t, &fakePrimary{runID: "former primary", isReplicated: true}, dialSentinel, need)
+
+				assert.ErrorIs(t, err, replication.ErrNotReplicated)
+				assert.Equal(t, time.Since(start), timeout+retryInterval)
+			})
+		})
+	}
+}
+
+func TestEnsureWithSentinelStillRequiresReplicaCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := &fakePrimary{runID: "primary", isReplicated: true}
+
+		_, err := ensureOn(t, primary, dialSentinel, replication.Need{AtLeast: 2})
+
+		assert.ErrorContains(t, err, "1 of 2 replicas")
+	})
+}
+
+func TestEnsureFailsIfSentinelsAreDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refuse := func(context.Context, string, string) (net.Conn, error) { return nil, io.ErrClosedPipe }
+
+		_, err := ensureOn(t, &fakePrimary{runID: "primary", isReplicated: true}, refuse, replication.Need{})
+
+		assert.ErrorContains(t, err, io.ErrClosedPipe.Error())
+	})
+}
+
+func TestConfirmWritesDoubtsWritesDuringFailover(t *testing.T) {
+	for before, wantDoubt := range map[string]error{"primary": nil, "former primary": replication.ErrNotReplicated} {
+		t.Run("starts on the "+before, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				primary := &fakePrimary{runID: before, isReplicated: true}
+				r := withSentinel(primary, dialSentinel)
+				defer r.Close()
+
+				doubt, err := r.ConfirmWrites(t.Context(), "spare", func() error {
+					primary.runID = "primary"
+					return nil
+				})
+
+				assert.NoError(t, err)
+				assert.ErrorIs(t, doubt, wantDoubt)
+			})
+		})
+	}
 }

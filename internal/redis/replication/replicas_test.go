@@ -249,3 +249,43 @@ func TestDemotionDoesNotDisableWait(t *testing.T) {
 	assert.NoError(t, err)
 	assert.Equal(t, waitsFor, 1)
 }
+
+func TestRunSucceedsOnlyIfLaggingReplicaCatchesUpWithSamePrimary(t *testing.T) {
+	const timeout, pollInterval = 10 * time.Second, 50 * time.Millisecond
+	for name, tt := range map[string]struct {
+		change   func(*fakePrimary)
+		wantErr  error
+		wantTook time.Duration
+	}{
+		"replica catches up": {change: func(p *fakePrimary) { p.isReplicated = true }, wantTook: pollInterval},
+		"replica keeps lagging": {
+			change:  func(*fakePrimary) {},
+			wantErr: replication.ErrNotReplicated, wantTook: timeout + pollInterval,
+		},
+		"run ID changes": {
+			change:  func(p *fakePrimary) { p.runID, p.isReplicated = "new", true },
+			wantErr: replication.ErrNotReplicated, wantTook: pollInterval,
+		},
+		"replication ID changes": {
+			change:  func(p *fakePrimary) { p.replID, p.isReplicated = "new", true },
+			wantErr: replication.ErrNotReplicated, wantTook: pollInterval,
+		},
+		"primary goes down": {
+			change:  func(p *fakePrimary) { p.err = errors.New("connection refused") },
+			wantErr: replication.ErrNotReplicated, wantTook: pollInterval,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				primary := new(fakePrimary)
+				primary.changeAfter(pollInterval/2, tt.change)
+				start := time.Now()
+
+				_, err := replication.NewReplicas(primary).Run(t.Context(), increment, []string{"k"}, nil)
+
+				assert.ErrorIs(t, err, tt.wantErr)
+				assert.Equal(t, time.Since(start), tt.wantTook)
+			})
+		})
+	}
+}
