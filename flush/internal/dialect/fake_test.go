@@ -150,13 +150,13 @@ func newFakeDB(t *testing.T, d sqlfence.Dialect) *fakeDB {
 }
 
 // inTx runs f in a transaction, and returns its statements.
-func (r *fakeDB) inTx(t *testing.T, f func(tx *sql.Tx) error) ([]call, error) {
+func (b *fakeDB) inTx(t *testing.T, f func(tx *sql.Tx) error) ([]call, error) {
 	t.Helper()
-	r.log = nil
-	tx, err := r.pool.Begin()
+	b.log = nil
+	tx, err := b.pool.Begin()
 	require.NoError(t, err)
 	err = f(tx)
-	calls := r.log
+	calls := b.log
 	require.NoError(t, tx.Rollback())
 	return calls, err
 }

@@ -226,9 +226,9 @@ type lostReplySink struct {
 	writes int
 }
 
-func (f *lostReplySink) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
-	term, err := f.Sink.Claim(ctx, job, h)
-	return lostReplyTerm{term, f}, err
+func (s *lostReplySink) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
+	term, err := s.Sink.Claim(ctx, job, h)
+	return lostReplyTerm{term, s}, err
 }
 
 type lostReplyTerm struct {

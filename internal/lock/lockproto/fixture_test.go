@@ -58,42 +58,42 @@ func startRedis(t *testing.T, opts ...redistest.Option) *realRedis {
 }
 
 // run runs a subtest on the same Redis, which it empties first.
-func (s *realRedis) run(name string, test func(*testing.T, *realRedis)) {
-	s.t.Run(name, func(t *testing.T) {
-		s.Do(t, "FLUSHDB")
-		test(t, &realRedis{Server: s.Server, t: t, conn: s.conn})
+func (rr *realRedis) run(name string, test func(*testing.T, *realRedis)) {
+	rr.t.Run(name, func(t *testing.T) {
+		rr.Do(t, "FLUSHDB")
+		test(t, &realRedis{Server: rr.Server, t: t, conn: rr.conn})
 	})
 }
 
-func (s *realRedis) send(r lockproto.Request) any {
-	s.t.Helper()
-	reply, err := r.Script.Run(s.t.Context(), s.conn, &s.dialect, r.Keys, r.Args)
-	require.NoError(s.t, err)
+func (rr *realRedis) send(r lockproto.Request) any {
+	rr.t.Helper()
+	reply, err := r.Script.Run(rr.t.Context(), rr.conn, &rr.dialect, r.Keys, r.Args)
+	require.NoError(rr.t, err)
 	return reply
 }
 
-func (s *realRedis) acquire(a lockproto.Acquire) lockproto.AcquireReply {
-	return must(lockproto.ReadAcquire(s.send(a.Encode(scripts)), a.Keys))
+func (rr *realRedis) acquire(a lockproto.Acquire) lockproto.AcquireReply {
+	return must(lockproto.ReadAcquire(rr.send(a.Encode(scripts)), a.Keys))
 }
 
 // mustAcquire acquires a lock for an hour, with the label "first".
-func (s *realRedis) mustAcquire(keys *lockproto.Keys, owner string) lockproto.Hold {
-	s.t.Helper()
-	reply := s.acquire(lockproto.Acquire{Keys: keys, Owner: owner, TTL: hour, Label: "first"})
-	assert.Equal(s.t, reply.Outcome, lockproto.Granted, owner)
+func (rr *realRedis) mustAcquire(keys *lockproto.Keys, owner string) lockproto.Hold {
+	rr.t.Helper()
+	reply := rr.acquire(lockproto.Acquire{Keys: keys, Owner: owner, TTL: hour, Label: "first"})
+	assert.Equal(rr.t, reply.Outcome, lockproto.Granted, owner)
 	return lockproto.Hold{Keys: keys, Owner: owner, Slot: reply.Slot, Fence: uint64(reply.Fence)}
 }
 
 // value reads a lock with a plain command.
-func (s *realRedis) value(key string) script.Value {
-	text, _ := s.Do(s.t, "GET", key).(string)
+func (rr *realRedis) value(key string) script.Value {
+	text, _ := rr.Do(rr.t, "GET", key).(string)
 	value, _ := script.ParseValue(text)
 	return value
 }
 
 // hoursLeft returns the TTL of a key, rounded.
-func (s *realRedis) hoursLeft(key string) int64 {
-	return (script.Number(s.Do(s.t, "TTL", key)) + 1800) / 3600
+func (rr *realRedis) hoursLeft(key string) int64 {
+	return (script.Number(rr.Do(rr.t, "TTL", key)) + 1800) / 3600
 }
 
 func must[T any](value T, err error) T {

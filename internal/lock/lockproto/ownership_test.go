@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func (s *realRedis) dump() any { return s.send(lockproto.Request{Script: dumpKeys}) }
+func (rr *realRedis) dump() any { return rr.send(lockproto.Request{Script: dumpKeys}) }
 
 func renewal(h lockproto.Hold, ttl lockproto.Millis) *lockproto.Renew {
 	r := new(lockproto.Renew)
@@ -18,11 +18,11 @@ func renewal(h lockproto.Hold, ttl lockproto.Millis) *lockproto.Renew {
 }
 
 // renewKeyByKey calls before ahead of each step, with the step's name.
-func (s *realRedis) renewKeyByKey(h lockproto.Hold, ttl lockproto.Millis, before func(step string)) core.Outcome {
+func (rr *realRedis) renewKeyByKey(h lockproto.Hold, ttl lockproto.Millis, before func(step string)) core.Outcome {
 	h.Fence = 0
 	reply := must(renewal(h, ttl).SendKeyByKey(func(r lockproto.Request) (any, error) {
 		before(r.Args[0])
-		return s.send(r), nil
+		return rr.send(r), nil
 	}))
 	return must(lockproto.ReadRenew(reply, 1))[0]
 }

@@ -575,16 +575,16 @@ func (p *pair) fillQueue(dead int) {
 }
 
 // releaseWithWaiter releases a lock whose only waiter has no subscription on this server.
-func (s *realRedis) releaseWithWaiter(waiter string) {
-	s.t.Helper()
+func (rr *realRedis) releaseWithWaiter(waiter string) {
+	rr.t.Helper()
 	for _, args := range [][]string{acquireArgs(firstHolder), acquireArgs(waiter, subscribed)} {
-		_, err := eval(s.t.Context(), s.conn, "acquire", queueKeys, args)
-		require.NoError(s.t, err)
+		_, err := eval(rr.t.Context(), rr.conn, "acquire", queueKeys, args)
+		require.NoError(rr.t, err)
 	}
 
-	reply, err := eval(s.t.Context(), s.conn, "release", queueKeys, []string{firstHolder, ""})
-	assert.NoError(s.t, err)
-	assert.Equal[any](s.t, reply, int64(1))
+	reply, err := eval(rr.t.Context(), rr.conn, "release", queueKeys, []string{firstHolder, ""})
+	assert.NoError(rr.t, err)
+	assert.Equal[any](rr.t, reply, int64(1))
 }
 
 // The model has no ACLs, so this test runs only on a real server.

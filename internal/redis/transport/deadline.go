@@ -81,51 +81,51 @@ type deadlineTimer struct {
 }
 
 // set returns a channel that is closed at the deadline, or by clear.
-func (a *deadlineTimer) set(deadline time.Time) <-chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (d *deadlineTimer) set(deadline time.Time) <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 
-	a.ended, a.deadline = make(chan struct{}), deadline
-	if a.firesAt.IsZero() || a.firesAt.After(deadline) {
-		a.startTimerLocked()
+	d.ended, d.deadline = make(chan struct{}), deadline
+	if d.firesAt.IsZero() || d.firesAt.After(deadline) {
+		d.startTimerLocked()
 	}
 
-	return a.ended
+	return d.ended
 }
 
-func (a *deadlineTimer) startTimerLocked() {
-	a.firesAt = a.deadline
-	if a.timer == nil {
-		a.timer = time.AfterFunc(time.Until(a.deadline), a.fire)
+func (d *deadlineTimer) startTimerLocked() {
+	d.firesAt = d.deadline
+	if d.timer == nil {
+		d.timer = time.AfterFunc(time.Until(d.deadline), d.fire)
 		return
 	}
 
-	a.timer.Reset(time.Until(a.deadline))
+	d.timer.Reset(time.Until(d.deadline))
 }
 
-func (a *deadlineTimer) fire() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (d *deadlineTimer) fire() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 
-	a.firesAt = time.Time{}
-	if a.ended != nil && time.Until(a.deadline) > 0 { // the timer was started for an earlier request
-		a.startTimerLocked()
+	d.firesAt = time.Time{}
+	if d.ended != nil && time.Until(d.deadline) > 0 { // the timer was started for an earlier request
+		d.startTimerLocked()
 		return
 	}
 
-	a.clearLocked()
+	d.clearLocked()
 }
 
-func (a *deadlineTimer) clear() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (d *deadlineTimer) clear() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 
-	a.clearLocked()
+	d.clearLocked()
 }
 
-func (a *deadlineTimer) clearLocked() {
-	if a.ended != nil {
-		close(a.ended)
-		a.ended = nil
+func (d *deadlineTimer) clearLocked() {
+	if d.ended != nil {
+		close(d.ended)
+		d.ended = nil
 	}
 }

@@ -113,14 +113,14 @@ func (b *Bridge) forward(addr string, server *respConn, commands <-chan []string
 
 // exchange sends a command, unless that is nil, and returns all that the server has sent since
 // the last call.
-func (w *respConn) exchange(command []string) (answer []byte, err error) {
+func (c *respConn) exchange(command []string) (answer []byte, err error) {
 	if command != nil {
-		_ = w.send(command...) // on a broken connection, the read fails too
+		_ = c.send(command...) // on a broken connection, the read fails too
 	}
 
-	_ = w.send(endCommand)
+	_ = c.send(endCommand)
 	for {
-		line, err := w.r.ReadBytes('\n')
+		line, err := c.r.ReadBytes('\n')
 		if err != nil || bytes.Contains(line, []byte(endMark)) {
 			return answer, err
 		}

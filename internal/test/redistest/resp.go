@@ -23,38 +23,38 @@ type respConn struct {
 // past is a deadline that interrupts reads and writes in progress.
 var past = time.Unix(1, 0)
 
-// bind interrupts w's reads and writes when ctx is done, until stop is called. If stop returns false, ctx was already
-// done and w must be discarded.
-func (w *respConn) bind(ctx context.Context) (stop func() bool) {
+// bind interrupts c's reads and writes when ctx is done, until stop is called. If stop returns false, ctx was already
+// done and c must be discarded.
+func (c *respConn) bind(ctx context.Context) (stop func() bool) {
 	deadline, _ := ctx.Deadline()
-	_ = w.SetDeadline(deadline) // fails on a closed connection, and so will its use
-	return context.AfterFunc(ctx, func() { _ = w.SetDeadline(past) })
+	_ = c.SetDeadline(deadline) // fails on a closed connection, and so will its use
+	return context.AfterFunc(ctx, func() { _ = c.SetDeadline(past) })
 }
 
-func (w *respConn) roundTrip(args []string) (any, error) {
-	if err := w.send(args...); err != nil {
+func (c *respConn) roundTrip(args []string) (any, error) {
+	if err := c.send(args...); err != nil {
 		return nil, err
 	}
 
-	return w.read()
+	return c.read()
 }
 
-func (w *respConn) send(args ...string) error {
-	b := strconv.AppendInt(append(w.buf[:0], '*'), int64(len(args)), 10)
+func (c *respConn) send(args ...string) error {
+	b := strconv.AppendInt(append(c.buf[:0], '*'), int64(len(args)), 10)
 	for _, arg := range args {
 		b = strconv.AppendInt(append(b, "\r\n$"...), int64(len(arg)), 10)
 		b = append(append(b, "\r\n"...), arg...)
 	}
 
 	b = append(b, "\r\n"...)
-	w.buf = b
-	_, err := w.Write(b)
+	c.buf = b
+	_, err := c.Write(b)
 	return err
 }
 
 // read reads one reply. If an array contains an error, it consumes the whole array and returns that error.
-func (w *respConn) read() (any, error) {
-	line, err := w.r.ReadString('\n')
+func (c *respConn) read() (any, error) {
+	line, err := c.r.ReadString('\n')
 	if err != nil {
 		return nil, err
 	}
@@ -81,20 +81,20 @@ func (w *respConn) read() (any, error) {
 		return nil, nil
 	case line[0] == '$':
 		b := make([]byte, n+2)
-		_, err := io.ReadFull(w.r, b)
+		_, err := io.ReadFull(c.r, b)
 		return string(b[:n]), err
 	case line[0] == '*':
-		return w.readArray(n)
+		return c.readArray(n)
 	}
 
 	return nil, fmt.Errorf("redistest: bad reply %q", line)
 }
 
-func (w *respConn) readArray(n int64) (any, error) {
+func (c *respConn) readArray(n int64) (any, error) {
 	array := make([]any, n)
 	var first error
 	for i := range array {
-		v, err := w.read()
+		v, err := c.read()
 		if _, isReply := replyCode(err); err != nil && !isReply {
 			return nil, err
 		}
@@ -114,13 +114,13 @@ func (w *respConn) readArray(n int64) (any, error) {
 }
 
 // listen subscribes and receives until anything fails, or ctx ends.
-func (w *respConn) listen(ctx context.Context, ping time.Duration, channel string, ready func(), message func(string)) error {
-	if err := w.send("SUBSCRIBE", channel); err != nil {
+func (c *respConn) listen(ctx context.Context, ping time.Duration, channel string, ready func(), message func(string)) error {
+	if err := c.send("SUBSCRIBE", channel); err != nil {
 		return err
 	}
 
 	for {
-		reply, err := w.receive(ctx, ping)
+		reply, err := c.receive(ctx, ping)
 		if err != nil {
 			return err
 		}
@@ -145,16 +145,16 @@ func (w *respConn) listen(ctx context.Context, ping time.Duration, channel strin
 
 // receive waits for the next push for as long as the server answers pings. It peeks first, so
 // that a timeout never cuts a message in two.
-func (w *respConn) receive(ctx context.Context, ping time.Duration) (any, error) {
+func (c *respConn) receive(ctx context.Context, ping time.Duration) (any, error) {
 	for pinged := false; ; pinged = true {
-		_ = w.SetReadDeadline(time.Now().Add(ping)) // as in bind
+		_ = c.SetReadDeadline(time.Now().Add(ping)) // as in bind
 		if ctx.Err() != nil {
 			return nil, ctx.Err() // bind's deadline may have come before this one
 		}
 
-		_, err := w.r.Peek(1)
+		_, err := c.r.Peek(1)
 		if err == nil {
-			return w.read()
+			return c.read()
 		}
 
 		var timeout net.Error
@@ -162,7 +162,7 @@ func (w *respConn) receive(ctx context.Context, ping time.Duration) (any, error)
 			return nil, err
 		}
 
-		if err := w.send("PING"); err != nil {
+		if err := c.send("PING"); err != nil {
 			return nil, err
 		}
 	}

@@ -217,19 +217,19 @@ func waitForError(t *testing.T, what string, result <-chan error) error {
 	}
 }
 
-func (l *subscription) assertCancelable(t *testing.T) {
+func (s *subscription) assertCancelable(t *testing.T) {
 	t.Helper()
-	l.cancel()
-	if err := waitForError(t, "Listen", l.err); !errors.Is(err, context.Canceled) {
+	s.cancel()
+	if err := waitForError(t, "Listen", s.err); !errors.Is(err, context.Canceled) {
 		t.Errorf("Listen: got error %v, want context.Canceled", err)
 	}
 }
 
-func (l *subscription) requireReady(t *testing.T) {
+func (s *subscription) requireReady(t *testing.T) {
 	t.Helper()
 	select {
-	case <-l.ready:
-	case err := <-l.err:
+	case <-s.ready:
+	case err := <-s.err:
 		t.Fatalf("Listen ended before it was ready: %v", err)
 	case <-time.After(waitTimeout):
 		t.Fatal("timed out waiting for Listen to call ready")

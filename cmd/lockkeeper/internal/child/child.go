@@ -223,9 +223,9 @@ type supervisor struct {
 }
 
 // supervise waits until the whole group has exited or is left to the Background, and returns the exit code.
-func (a *supervisor) supervise(ctx context.Context) (code int) {
+func (s *supervisor) supervise(ctx context.Context) (code int) {
 	done := ctx.Done()
-	exited := a.group.exited
+	exited := s.group.exited
 	var poll, linger <-chan time.Time
 	pause := time.Millisecond
 
@@ -239,44 +239,44 @@ func (a *supervisor) supervise(ctx context.Context) (code int) {
 			continue
 		case code = <-exited:
 			exited = nil
-			a.noteExit(code)
+			s.noteExit(code)
 			linger = time.After(lingerTimeout)
 		case <-poll:
 			pause = min(2*pause, 50*time.Millisecond)
 		case <-linger:
-			if a.group.gone() || !a.terminateLeftovers() {
+			if s.group.gone() || !s.terminateLeftovers() {
 				return code
 			}
 
 			continue
-		case sig := <-a.Signals:
-			a.forwardSignal(sig)
+		case sig := <-s.Signals:
+			s.forwardSignal(sig)
 			continue
-		case sig := <-a.group.keys:
-			a.group.signal(sig)
+		case sig := <-s.group.keys:
+			s.group.signal(sig)
 			continue
-		case sig := <-a.group.halted:
-			if !a.terminating { // otherwise it is killed after the grace period
-				a.group.handleStop(sig, func() bool { return ctx.Err() != nil })
+		case sig := <-s.group.halted:
+			if !s.terminating { // otherwise it is killed after the grace period
+				s.group.handleStop(sig, func() bool { return ctx.Err() != nil })
 			}
 
 			continue
-		case <-a.kill:
-			a.killed = true
-			a.group.kill()
+		case <-s.kill:
+			s.killed = true
+			s.group.kill()
 			continue
 		case <-done:
 			done = nil
-			a.interrupt()
+			s.interrupt()
 			continue
 		}
 
-		if a.group.gone() {
+		if s.group.gone() {
 			return code
 		}
 
-		if a.killed {
-			a.group.kill() // catches processes that were starting during the last kill
+		if s.killed {
+			s.group.kill() // catches processes that were starting during the last kill
 		}
 
 		poll = time.After(pause)
@@ -284,59 +284,59 @@ func (a *supervisor) supervise(ctx context.Context) (code int) {
 }
 
 // interrupt terminates the group and its detached processes.
-func (a *supervisor) interrupt() {
-	a.group.includeDetached()
-	a.terminate(a.deadline())
-	if a.Interrupted != nil {
-		a.Interrupted()
+func (s *supervisor) interrupt() {
+	s.group.includeDetached()
+	s.terminate(s.deadline())
+	if s.Interrupted != nil {
+		s.Interrupted()
 	}
 }
 
 // forwardSignal sends a signal to the group. Termination signals also reach descendants in other sessions. SIGHUP
 // and SIGQUIT may only request a reload or a dump, so they count as termination only if they kill the command.
-func (a *supervisor) forwardSignal(sig os.Signal) {
+func (s *supervisor) forwardSignal(sig os.Signal) {
 	switch sig {
 	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL:
-		a.group.includeDetached()
+		s.group.includeDetached()
 	case syscall.SIGHUP, syscall.SIGQUIT:
-		a.group.noteSessions()
-		a.fatalCode = 128 + int(sig.(syscall.Signal))
+		s.group.noteSessions()
+		s.fatalCode = 128 + int(sig.(syscall.Signal))
 	}
 
-	a.killed = a.killed || sig == os.Kill
-	a.group.signal(sig)
+	s.killed = s.killed || sig == os.Kill
+	s.group.signal(sig)
 }
 
 // noteExit treats the command as terminated if a forwarded SIGHUP or SIGQUIT killed it.
-func (a *supervisor) noteExit(code int) {
-	if code != 0 && code == a.fatalCode {
-		a.group.includeDetached()
+func (s *supervisor) noteExit(code int) {
+	if code != 0 && code == s.fatalCode {
+		s.group.includeDetached()
 	}
 }
 
 // terminateLeftovers terminates the command's remaining processes. It returns false if the Background takes them
 // over instead.
-func (a *supervisor) terminateLeftovers() bool {
-	if a.leftTasks = a.Background != nil && a.KeepsTasks && !a.terminating; a.leftTasks {
+func (s *supervisor) terminateLeftovers() bool {
+	if s.leftTasks = s.Background != nil && s.KeepsTasks && !s.terminating; s.leftTasks {
 		return false
 	}
 
-	if a.Leftover != nil && !a.terminating {
-		a.Leftover(a.group.names())
+	if s.Leftover != nil && !s.terminating {
+		s.Leftover(s.group.names())
 	}
 
-	a.terminate(time.Now().Add(a.Grace))
+	s.terminate(time.Now().Add(s.Grace))
 	return true
 }
 
 // deadline returns when to kill the group if termination starts now.
-func (a *supervisor) deadline() time.Time {
-	at := time.Now().Add(a.Grace)
-	if a.KillDeadline == nil {
+func (s *supervisor) deadline() time.Time {
+	at := time.Now().Add(s.Grace)
+	if s.KillDeadline == nil {
 		return at
 	}
 
-	if latest := a.KillDeadline(); latest.Before(at) {
+	if latest := s.KillDeadline(); latest.Before(at) {
 		return latest
 	}
 
@@ -344,13 +344,13 @@ func (a *supervisor) deadline() time.Time {
 }
 
 // terminate asks the group to terminate, and schedules its kill. Later calls can only bring the kill forward.
-func (a *supervisor) terminate(at time.Time) {
-	if !a.terminating {
-		a.terminating = true
-		a.group.terminate()
-	} else if !at.Before(a.killAt) {
+func (s *supervisor) terminate(at time.Time) {
+	if !s.terminating {
+		s.terminating = true
+		s.group.terminate()
+	} else if !at.Before(s.killAt) {
 		return
 	}
 
-	a.killAt, a.kill = at, time.After(time.Until(at))
+	s.killAt, s.kill = at, time.After(time.Until(at))
 }

@@ -66,13 +66,13 @@ func (r *reader) checkAll(f *File, checks []Check) {
 }
 
 // findNode returns the node of a setting, or that of the enclosing column or mapping if the setting is absent.
-func (p *mappingNodes) findNode(at setting.Place) *node {
+func (n *mappingNodes) findNode(at setting.Place) *node {
 	if at.Statement > 0 {
-		return statementNodes(p.entries["sql"])[at.Statement-1]
+		return statementNodes(n.entries["sql"])[at.Statement-1]
 	}
 
-	entries, whole := p.entries, p.node
-	if details := p.details[at.Column]; details != nil {
+	entries, whole := n.entries, n.node
+	if details := n.details[at.Column]; details != nil {
 		entries, whole = details, details[""].key
 	}
 
@@ -86,15 +86,15 @@ func (p *mappingNodes) findNode(at setting.Place) *node {
 }
 
 // isReported reports whether err duplicates, or may be caused by, an error that the reader has already recorded.
-func (p *mappingNodes) isReported(err error, m *flush.Mapping) bool {
+func (n *mappingNodes) isReported(err error, m *flush.Mapping) bool {
 	at := setting.PlaceOf(err)
 	switch {
 	case !at.IsMissing:
-		return slices.Contains(p.reported, err.Error())
+		return slices.Contains(n.reported, err.Error())
 	case at.Names[0] == "key":
-		return p.hasGaps && (p.entries["key"].key != nil || len(m.Columns) == 0)
+		return n.hasGaps && (n.entries["key"].key != nil || len(m.Columns) == 0)
 	case at.Names[0] == "columns":
-		return p.hasGaps
+		return n.hasGaps
 	}
 
 	return true // the reader reports that keys or table are missing

@@ -10,23 +10,23 @@ import (
 )
 
 // serve serves the dashboard on a free loopback port until stop is called.
-func (s *environment) serve(ctx context.Context) (stop func(), err error) {
+func (e *environment) serve(ctx context.Context) (stop func(), err error) {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
 
-	s.dashboardURL = "http://" + listener.Addr().String()
+	e.dashboardURL = "http://" + listener.Addr().String()
 
-	collector := monitor.NewCollector(s.locks)
-	collector.Commands = s.app.StandaloneCommands()
+	collector := monitor.NewCollector(e.locks)
+	collector.Commands = e.app.StandaloneCommands()
 	collector.Record()
 
 	ctx, cancel := context.WithCancel(ctx)
 	var server sync.WaitGroup
 	server.Go(func() {
 		if err := web.Serve(ctx, listener, web.Handler(web.Config{Collector: collector})); err != nil {
-			s.app.Log.Warn("the dashboard has stopped", "error", err)
+			e.app.Log.Warn("the dashboard has stopped", "error", err)
 		}
 	})
 

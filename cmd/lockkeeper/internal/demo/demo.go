@@ -101,47 +101,47 @@ func build(ctx context.Context, a *cli.App, o *Options) (*environment, error) {
 	return s, s.connectDB(ctx)
 }
 
-func (s *environment) connectRedis(ctx context.Context) (err error) {
-	if !s.app.RedisFlag {
-		if s.embedded, err = startEmbedded(); err != nil {
+func (e *environment) connectRedis(ctx context.Context) (err error) {
+	if !e.app.RedisFlag {
+		if e.embedded, err = startEmbedded(); err != nil {
 			return err
 		}
 
-		s.app.UseRedis("redis://" + s.embedded.server.Addr())
+		e.app.UseRedis("redis://" + e.embedded.server.Addr())
 	}
 
-	if s.server, err = s.app.Connect(); err != nil {
+	if e.server, err = e.app.Connect(); err != nil {
 		return err
 	}
 
-	if s.redis = s.server.Address; s.embedded != nil {
-		s.redis = "embedded"
+	if e.redis = e.server.Address; e.embedded != nil {
+		e.redis = "embedded"
 	}
 
 	requestCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 
-	err = s.ping(requestCtx)
+	err = e.ping(requestCtx)
 	var reply redis.Error
 	if errors.As(err, &reply) {
 		err = lockkeeper.NewReplyError(reply.Error())
 	}
 
-	return s.server.Explain(err)
+	return e.server.Explain(err)
 }
 
 // ping sends a request to the server that has the keys of this run.
-func (s *environment) ping(ctx context.Context) error {
-	return s.server.Redis.Exists(ctx, dataKey(s.job, "")).Err()
+func (e *environment) ping(ctx context.Context) error {
+	return e.server.Redis.Exists(ctx, dataKey(e.job, "")).Err()
 }
 
 // redisName describes the server for use in messages.
-func (s *environment) redisName() string {
-	if s.embedded != nil {
+func (e *environment) redisName() string {
+	if e.embedded != nil {
 		return "the embedded Redis"
 	}
 
-	return "Redis at " + s.redis
+	return "Redis at " + e.redis
 }
 
 // A DatabaseError means that the database can't be opened.
@@ -152,72 +152,72 @@ func (e *DatabaseError) Error() string { return e.Err.Error() }
 // Unwrap returns the underlying error.
 func (e *DatabaseError) Unwrap() error { return e.Err }
 
-func (s *environment) connectDB(ctx context.Context) error {
-	db, dialect, err := store.Open(ctx, "sqlite:"+s.dbPath)
+func (e *environment) connectDB(ctx context.Context) error {
+	db, dialect, err := store.Open(ctx, "sqlite:"+e.dbPath)
 	if err != nil {
 		return &DatabaseError{err}
 	}
 
-	s.db = db
-	mappings := []flush.Mapping{s.mapping, viewsMapping(s.job)}
-	if s.sink, err = flush.NewSQL(db, dialect, mappings); err != nil {
+	e.db = db
+	mappings := []flush.Mapping{e.mapping, viewsMapping(e.job)}
+	if e.sink, err = flush.NewSQL(db, dialect, mappings); err != nil {
 		return err
 	}
 
-	if err := s.sink.Migrate(ctx); err != nil {
+	if err := e.sink.Migrate(ctx); err != nil {
 		return err
 	}
 
-	if err := s.checkEmpty(ctx); err != nil {
+	if err := e.checkEmpty(ctx); err != nil {
 		return err
 	}
 
 	silent := slog.New(slog.DiscardHandler) // log lines would corrupt the screen
-	if s.engine, err = flush.New(s.server.Conn, s.sink, flush.Config{Prefix: s.app.KeyPrefix(), Job: s.job, Mappings: mappings, Logger: silent}); err != nil {
+	if e.engine, err = flush.New(e.server.Conn, e.sink, flush.Config{Prefix: e.app.KeyPrefix(), Job: e.job, Mappings: mappings, Logger: silent}); err != nil {
 		return err
 	}
 
-	s.locks, err = lockkeeper.New(s.server.Conn, lockkeeper.Config{Prefix: s.app.KeyPrefix(), TTL: s.options.TTL, Logger: silent})
+	e.locks, err = lockkeeper.New(e.server.Conn, lockkeeper.Config{Prefix: e.app.KeyPrefix(), TTL: e.options.TTL, Logger: silent})
 	return err
 }
 
 // checkEmpty rejects a database with rows from an earlier run, which would count as differences.
-func (s *environment) checkEmpty(ctx context.Context) error {
-	for _, table := range []string{s.mapping.Table, viewsTable} {
-		switch n, err := s.countRows(ctx, table); {
+func (e *environment) checkEmpty(ctx context.Context) error {
+	for _, table := range []string{e.mapping.Table, viewsTable} {
+		switch n, err := e.countRows(ctx, table); {
 		case err != nil:
 			return err
 		case n > 0:
-			return fmt.Errorf("%w: --db %s: table %s already contains %d rows; use a new file", ErrUsage, s.dbPath, table, n)
+			return fmt.Errorf("%w: --db %s: table %s already contains %d rows; use a new file", ErrUsage, e.dbPath, table, n)
 		}
 	}
 
 	return nil
 }
 
-func (s *environment) countRows(ctx context.Context, table string) (n int, err error) {
-	err = s.db.QueryRowContext(ctx, `SELECT count(*) FROM "`+table+`"`).Scan(&n)
+func (e *environment) countRows(ctx context.Context, table string) (n int, err error) {
+	err = e.db.QueryRowContext(ctx, `SELECT count(*) FROM "`+table+`"`).Scan(&n)
 	return n, err
 }
 
-func (s *environment) runScenario(ctx context.Context) (*Summary, error) {
-	producer, err := flush.NewProducer(s.server.Conn, s.app.KeyPrefix(), s.job)
+func (e *environment) runScenario(ctx context.Context) (*Summary, error) {
+	producer, err := flush.NewProducer(e.server.Conn, e.app.KeyPrefix(), e.job)
 	if err != nil {
 		return nil, err
 	}
 
-	fleet, err := startFleet(s.app, s.options.Workers, s.dir, assignment{DB: s.dbPath, Job: s.job, Mapping: s.mapping, TTL: s.options.TTL})
+	fleet, err := startFleet(e.app, e.options.Workers, e.dir, assignment{DB: e.dbPath, Job: e.job, Mapping: e.mapping, TTL: e.options.TTL})
 	if err != nil {
 		return nil, err
 	}
 
 	sc := &scenario{
-		environment: s,
+		environment: e,
 		fleet:       fleet,
 		board:       newBoard(fleet.names()),
-		writer:      newWriter(producer, s.job, s.data, s.options.Rate),
-		views:       viewCounter{conn: s.server.Conn, job: s.job},
-		heartbeat:   newHeartbeat(s.ping),
+		writer:      newWriter(producer, e.job, e.data, e.options.Rate),
+		views:       viewCounter{conn: e.server.Conn, job: e.job},
+		heartbeat:   newHeartbeat(e.ping),
 	}
 	return sc.run(ctx)
 }
@@ -418,32 +418,32 @@ func (s *scenario) deleteKeys(ctx context.Context) error {
 }
 
 // keys returns a pattern that matches all of this run's keys. The data, dirty set and lock share a hash tag.
-func (s *environment) keys() string { return "*{" + s.job + "}*" }
+func (e *environment) keys() string { return "*{" + e.job + "}*" }
 
-func (s *environment) close() {
-	if s.locks != nil {
+func (e *environment) close() {
+	if e.locks != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 
-		_ = s.locks.Close(ctx) // this client has no lease to lose
+		_ = e.locks.Close(ctx) // this client has no lease to lose
 	}
 
-	if s.db != nil {
-		_ = s.db.Close()
+	if e.db != nil {
+		_ = e.db.Close()
 	}
 
-	if s.server != nil {
-		s.server.Close()
+	if e.server != nil {
+		e.server.Close()
 	}
 
-	if s.embedded != nil {
-		s.embedded.close()
+	if e.embedded != nil {
+		e.embedded.close()
 	}
 
-	if s.options.Keep {
-		_ = os.Remove(s.dir) // removes the directory only if it is empty
+	if e.options.Keep {
+		_ = os.Remove(e.dir) // removes the directory only if it is empty
 		return
 	}
 
-	_ = os.RemoveAll(s.dir)
+	_ = os.RemoveAll(e.dir)
 }

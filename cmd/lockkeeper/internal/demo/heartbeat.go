@@ -37,16 +37,16 @@ func newHeartbeat(ping func(context.Context) error) *heartbeat {
 }
 
 // run pings Redis until ctx is canceled. If Redis is unresponsive for too long, it calls onTimeout and returns.
-func (p *heartbeat) run(ctx context.Context, onTimeout func()) {
+func (h *heartbeat) run(ctx context.Context, onTimeout func()) {
 	for ctx.Err() == nil {
 		requestCtx, cancel := context.WithTimeout(ctx, time.Second)
-		err := p.ping(requestCtx)
+		err := h.ping(requestCtx)
 		cancel()
 		if ctx.Err() != nil {
 			return // not an outage
 		}
 
-		if p.record(err) >= p.timeout {
+		if h.record(err) >= h.timeout {
 			onTimeout()
 			return
 		}
@@ -56,28 +56,28 @@ func (p *heartbeat) run(ctx context.Context, onTimeout func()) {
 }
 
 // record stores the result of a ping, and returns the time since the last response.
-func (p *heartbeat) record(err error) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (h *heartbeat) record(err error) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 
-	p.err = err
+	h.err = err
 	if err == nil {
-		p.lastResponse = time.Now()
+		h.lastResponse = time.Now()
 	}
 
-	return time.Since(p.lastResponse)
+	return time.Since(h.lastResponse)
 }
 
 // downtime returns the time since the last response and the last ping's error, or 0 and nil if Redis is responding.
-func (p *heartbeat) downtime() (time.Duration, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (h *heartbeat) downtime() (time.Duration, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 
-	if p.err == nil {
+	if h.err == nil {
 		return 0, nil
 	}
 
-	return time.Since(p.lastResponse), p.err
+	return time.Since(h.lastResponse), h.err
 }
 
 // endedEarly returns why the demo was aborted, or nil.

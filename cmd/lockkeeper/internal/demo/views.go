@@ -85,8 +85,8 @@ func (v *Views) String() string {
 	return fmt.Sprintf("%d counted in Redis, %d in the database: none lost or duplicated", v.Counted, v.Stored)
 }
 
-func (s *environment) storedViews(ctx context.Context) (n int64, err error) {
-	err = s.db.QueryRowContext(ctx, "SELECT coalesce(sum(views), 0) FROM "+viewsTable).Scan(&n)
+func (e *environment) storedViews(ctx context.Context) (n int64, err error) {
+	err = e.db.QueryRowContext(ctx, "SELECT coalesce(sum(views), 0) FROM "+viewsTable).Scan(&n)
 	return n, err
 }
 

@@ -160,14 +160,14 @@ type shardingProxy struct {
 	other lockkeeper.Conn
 }
 
-func (c shardingProxy) Eval(_ context.Context, src string, keys, args []string) (any, error) {
+func (p shardingProxy) Eval(_ context.Context, src string, keys, args []string) (any, error) {
 	switch {
 	case len(keys) == 0:
 		return nil, lockkeeper.NewReplyError("ERR Lua scripts without any input keys are not supported.")
 	case script.Slot(keys[0])%2 == 1:
-		return c.other.Eval(context.Background(), src, keys, args)
+		return p.other.Eval(context.Background(), src, keys, args)
 	}
-	return c.Conn.Eval(context.Background(), src, keys, args)
+	return p.Conn.Eval(context.Background(), src, keys, args)
 }
 
 func TestInspectDetectsShardingProxy(t *testing.T) {

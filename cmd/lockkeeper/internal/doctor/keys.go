@@ -25,8 +25,8 @@ type keyScan struct {
 }
 
 // batches splits keys or jobs into script calls: one per item on a cluster, and otherwise a single call.
-func (w *keyScan) batches(all []string) iter.Seq[[]string] {
-	if w.cluster {
+func (s *keyScan) batches(all []string) iter.Seq[[]string] {
+	if s.cluster {
 		return slices.Chunk(all, 1)
 	}
 
@@ -64,11 +64,11 @@ func (p *Target) keys(ctx context.Context, f *Facts) error {
 // inspect reads the type, value and TTL of the keys that belong to Lockkeeper. It skips canary keys, because there is
 // one per hash slot and reading them individually would use up the time limit. It also skips a load's temporary keys,
 // which can have any type.
-func (w *keyScan) inspect(ctx context.Context, conn lockkeeper.Conn, keys []string) error {
+func (s *keyScan) inspect(ctx context.Context, conn lockkeeper.Conn, keys []string) error {
 	own := slices.DeleteFunc(keys, func(key string) bool {
-		return !w.owns(key) || strings.HasSuffix(key, ":lk-witness") || strings.Contains(key, ":lk-load:")
+		return !s.owns(key) || strings.HasSuffix(key, ":lk-witness") || strings.Contains(key, ":lk-load:")
 	})
-	for batch := range w.batches(own) {
+	for batch := range s.batches(own) {
 		reply, err := conn.Eval(ctx, inspectKeysScript, batch, nil)
 		if err != nil {
 			return err
@@ -80,7 +80,7 @@ func (w *keyScan) inspect(ctx context.Context, conn lockkeeper.Conn, keys []stri
 			value, _ := v[i+1].(string)
 			ttl, _ := v[i+2].(int64)
 			if kind != "none" {
-				w.record(batch[i/3], kind, value, ttl)
+				s.record(batch[i/3], kind, value, ttl)
 			}
 		}
 	}
@@ -90,29 +90,29 @@ func (w *keyScan) inspect(ctx context.Context, conn lockkeeper.Conn, keys []stri
 
 // owns reports whether a key belongs to Lockkeeper. Without a prefix, a lock is indistinguishable by name from another
 // program's large string, so only the auxiliary keys of locks and jobs match.
-func (w *keyScan) owns(key string) bool {
-	if w.prefix != "" {
-		return strings.HasPrefix(key, w.prefix) || strings.HasPrefix(key, "{"+w.prefix)
+func (s *keyScan) owns(key string) bool {
+	if s.prefix != "" {
+		return strings.HasPrefix(key, s.prefix) || strings.HasPrefix(key, "{"+s.prefix)
 	}
 
 	return keyspace.Type(key) != ""
 }
 
 // record counts a key and records any problem with it.
-func (w *keyScan) record(key, kind, value string, ttl int64) {
-	if want := keyspace.Type(strings.TrimPrefix(key, w.prefix)); want != "" {
+func (s *keyScan) record(key, kind, value string, ttl int64) {
+	if want := keyspace.Type(strings.TrimPrefix(key, s.prefix)); want != "" {
 		if kind != want && (kind != "other" || want == "string") {
-			w.found.WrongType.add(key)
+			s.found.WrongType.add(key)
 		}
 
 		if strings.HasSuffix(key, core.FenceSuffix) {
-			w.found.Counters.add(key)
-			w.recordFence(value)
+			s.found.Counters.add(key)
+			s.recordFence(value)
 		}
 
 		if rest, ok := strings.CutSuffix(key, "}:dirty"); ok && kind == want {
-			if job := rest[strings.LastIndexByte(rest, '{')+1:]; !slices.Contains(w.jobs, job) {
-				w.jobs = append(w.jobs, job)
+			if job := rest[strings.LastIndexByte(rest, '{')+1:]; !slices.Contains(s.jobs, job) {
+				s.jobs = append(s.jobs, job)
 			}
 		}
 
@@ -120,27 +120,27 @@ func (w *keyScan) record(key, kind, value string, ttl int64) {
 	}
 
 	if kind != "string" {
-		w.found.WrongType.add(key)
+		s.found.WrongType.add(key)
 		return
 	}
 
-	w.found.Locks++
+	s.found.Locks++
 	if ttl == -1 {
-		w.found.NoTTL.add(key)
+		s.found.NoTTL.add(key)
 	}
 }
 
 // recordFence records how far a fencing token is ahead of the server's clock. Normally it is behind.
-func (w *keyScan) recordFence(value string) {
+func (s *keyScan) recordFence(value string) {
 	if us, err := strconv.ParseInt(value, 10, 64); err == nil {
-		w.found.FenceAhead = max(w.found.FenceAhead, time.UnixMicro(us).Sub(w.now))
+		s.found.FenceAhead = max(s.found.FenceAhead, time.UnixMicro(us).Sub(s.now))
 	}
 }
 
 // checkJobs finds flush jobs that have no worker.
-func (w *keyScan) checkJobs(ctx context.Context, conn lockkeeper.Conn) error {
-	for jobs := range w.batches(w.jobs[:min(len(w.jobs), 100)]) {
-		if err := w.findUnattendedJobs(ctx, conn, jobs); err != nil {
+func (s *keyScan) checkJobs(ctx context.Context, conn lockkeeper.Conn) error {
+	for jobs := range s.batches(s.jobs[:min(len(s.jobs), 100)]) {
+		if err := s.findUnattendedJobs(ctx, conn, jobs); err != nil {
 			return err
 		}
 	}
@@ -148,10 +148,10 @@ func (w *keyScan) checkJobs(ctx context.Context, conn lockkeeper.Conn) error {
 	return nil
 }
 
-func (w *keyScan) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
+func (s *keyScan) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
 	var keys []string
 	for _, job := range jobs {
-		keys = append(keys, w.prefix+flush.LockName(job)+":dirty", w.prefix+flush.LockName(job))
+		keys = append(keys, s.prefix+flush.LockName(job)+":dirty", s.prefix+flush.LockName(job))
 	}
 
 	reply, err := conn.Eval(ctx, backlogsScript, keys, nil)
@@ -170,7 +170,7 @@ func (w *keyScan) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, 
 		text, _ := v[3*i+2].(string)
 		since, _ := strconv.ParseFloat(text, 64)
 		if held, _ := v[3*i+3].(int64); held == 0 && changes > 0 {
-			w.found.UnattendedJobs = append(w.found.UnattendedJobs, UnattendedJob{job, changes, time.Duration((now - since/1e6) * 1e9).Truncate(time.Second)})
+			s.found.UnattendedJobs = append(s.found.UnattendedJobs, UnattendedJob{job, changes, time.Duration((now - since/1e6) * 1e9).Truncate(time.Second)})
 		}
 	}
 

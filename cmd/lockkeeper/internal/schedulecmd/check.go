@@ -36,17 +36,17 @@ is 64.`,
 }
 
 // describe formats the schedule's settings and upcoming ticks.
-func (t scheduleFile) describe(now time.Time) []string {
-	lines := []string{fmt.Sprintf("schedule %s: lock TTL %s, history of %s per job", t.Name, t.TTL, text.Count(t.History, "run", "runs"))}
-	for _, note := range t.Notes {
+func (f scheduleFile) describe(now time.Time) []string {
+	lines := []string{fmt.Sprintf("schedule %s: lock TTL %s, history of %s per job", f.Name, f.TTL, text.Count(f.History, "run", "runs"))}
+	for _, note := range f.Notes {
 		lines = append(lines, "note: "+text.Line(note))
 	}
 
-	for i := range t.Jobs {
-		j := &t.Jobs[i]
+	for i := range f.Jobs {
+		j := &f.Jobs[i]
 		lines = append(lines, "", fmt.Sprintf("%s: %s", j.Name, j.When))
 		for _, line := range cli.TableLines(func(row func(cells ...string)) {
-			row("next", t.nextTicks(j, now))
+			row("next", f.nextTicks(j, now))
 			row("runs", text.Line(text.ShellLine(j.Args)))
 			if err := findProgram(j.Args[0], j.Dir); errors.Is(err, errCommandLine) {
 				row("warning", err.Error())
@@ -85,7 +85,7 @@ func (t scheduleFile) describe(now time.Time) []string {
 		}
 	}
 
-	if t.Crontab != nil {
+	if f.Crontab != nil {
 		lines = append(lines, "", editAdvice)
 	}
 
@@ -97,10 +97,10 @@ To avoid this, reload or restart all schedulers between two of its ticks. If the
 often for that, first pause it with lockkeeper schedule pause and wait for its run to finish.`
 
 // nextTicks formats a job's next three scheduled times.
-func (t scheduleFile) nextTicks(j *config.Command, now time.Time) string {
+func (f scheduleFile) nextTicks(j *config.Command, now time.Time) string {
 	var list []string
 	for at := j.When.Next(now); !at.IsZero() && len(list) < 3; at = j.When.Next(at) {
-		list = append(list, text.Moment(at.In(t.zone(j.Name)), now))
+		list = append(list, text.Moment(at.In(f.zone(j.Name)), now))
 	}
 
 	return strings.Join(list, ", ")

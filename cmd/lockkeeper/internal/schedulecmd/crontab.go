@@ -105,14 +105,14 @@ func (localHost) HasUser(name string) bool {
 	return err == nil
 }
 
-func (m localHost) HasProgram(name string, env []string) bool {
+func (h localHost) HasProgram(name string, env []string) bool {
 	for _, v := range env {
 		if path, ok := strings.CutPrefix(v, "PATH="); ok {
-			m.path = path
+			h.path = path
 		}
 	}
 
-	return slices.ContainsFunc(filepath.SplitList(m.path), func(dir string) bool {
+	return slices.ContainsFunc(filepath.SplitList(h.path), func(dir string) bool {
 		_, err := exec.LookPath(filepath.Join(dir, name))
 		return err == nil
 	})

@@ -282,10 +282,10 @@ func (fits matchRule) only(a, b identity, file []identity) bool {
 	return fits(a, b) && !slices.ContainsFunc(file, func(other identity) bool { return fits(a, other) && !maps.Equal(other.all, b.all) })
 }
 
-// withNames returns a copy of t in which each job has the names from its record.
-func (t scheduleFile) withNames(records []jobRecord) scheduleFile {
-	named := *t.Schedule
-	named.Jobs = slices.Clone(t.Jobs)
+// withNames returns a copy of f in which each job has the names from its record.
+func (f scheduleFile) withNames(records []jobRecord) scheduleFile {
+	named := *f.Schedule
+	named.Jobs = slices.Clone(f.Jobs)
 	for i, r := range records {
 		named.Jobs[i].Name, named.Jobs[i].FormerName = r.Name, r.FormerName
 	}

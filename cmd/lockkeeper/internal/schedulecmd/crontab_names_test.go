@@ -189,36 +189,36 @@ func newTaskFixture(t *testing.T, times string) *taskFixture {
 }
 
 // args returns the arguments of a schedule subcommand, for a crontab with one task per letter of tasks.
-func (s *taskFixture) args(tasks, command string) []string {
+func (f *taskFixture) args(tasks, command string) []string {
 	var words []string
 	for _, task := range tasks {
 		words = append(words, fmt.Sprintf("TASK=%c |", task))
 	}
-	hold := "while [ -e " + s.out + ".hold ]; do sleep 0.05; done"
-	line := s.times + " echo $TASK $LOCKKEEPER_SCHEDULED >> " + s.out + "; " + hold
-	file := clitest.WriteFile(s.t, "sync.crontab", identicalLines(line, strings.Join(words, " ")))
-	return append(strings.Fields("schedule "+command), "--crontab", file, "--redis", s.server.URL())
+	hold := "while [ -e " + f.out + ".hold ]; do sleep 0.05; done"
+	line := f.times + " echo $TASK $LOCKKEEPER_SCHEDULED >> " + f.out + "; " + hold
+	file := clitest.WriteFile(f.t, "sync.crontab", identicalLines(line, strings.Join(words, " ")))
+	return append(strings.Fields("schedule "+command), "--crontab", file, "--redis", f.server.URL())
 }
 
-func (s *taskFixture) status(v clitest.Version, tasks string) (found status) {
-	s.t.Helper()
-	v.Read(s.t, &found, s.args(tasks, "ls")...)
+func (f *taskFixture) status(v clitest.Version, tasks string) (found status) {
+	f.t.Helper()
+	v.Read(f.t, &found, f.args(tasks, "ls")...)
 	return found
 }
 
 // start starts a scheduler, and waits until it and its jobs are registered in Redis.
-func (s *taskFixture) start(v clitest.Version, tasks string) *clitest.Process {
-	s.t.Helper()
-	process := v.Start(s.t, s.args(tasks, "run")...)
-	s.waitForMatchingJobs(v, tasks, process)
+func (f *taskFixture) start(v clitest.Version, tasks string) *clitest.Process {
+	f.t.Helper()
+	process := v.Start(f.t, f.args(tasks, "run")...)
+	f.waitForMatchingJobs(v, tasks, process)
 	return process
 }
 
 // waitForMatchingJobs waits until a scheduler uses the job names that schedule ls shows for its file.
-func (s *taskFixture) waitForMatchingJobs(v clitest.Version, tasks string, process *clitest.Process) {
-	s.t.Helper()
-	redistest.WaitFor(s.t, "the process has the jobs of its file", func() bool {
-		found := s.status(v, tasks)
+func (f *taskFixture) waitForMatchingJobs(v clitest.Version, tasks string, process *clitest.Process) {
+	f.t.Helper()
+	redistest.WaitFor(f.t, "the process has the jobs of its file", func() bool {
+		found := f.status(v, tasks)
 		agrees := false
 		for _, member := range found.Processes {
 			if strings.HasSuffix(member.Label, fmt.Sprint("/", process.Cmd.Process.Pid)) {
@@ -227,15 +227,15 @@ func (s *taskFixture) waitForMatchingJobs(v clitest.Version, tasks string, proce
 		}
 		for _, job := range found.Jobs {
 			key := "lockkeeper:schedule:{sync/" + job.Name + "}:state"
-			agrees = agrees && s.server.Do(s.t, "HEXISTS", key, "last") == int64(1)
+			agrees = agrees && f.server.Do(f.t, "HEXISTS", key, "last") == int64(1)
 		}
 		return agrees
 	})
 }
 
 // checkedNames returns the names that schedule check shows.
-func (s *taskFixture) checkedNames(v clitest.Version, tasks string) []string {
-	return regexp.MustCompile(`(?m)^echo-[\w-]+`).FindAllString(v.Program(s.t, s.args(tasks, "check")...).Stdout, -1)
+func (f *taskFixture) checkedNames(v clitest.Version, tasks string) []string {
+	return regexp.MustCompile(`(?m)^echo-[\w-]+`).FindAllString(v.Program(f.t, f.args(tasks, "check")...).Stdout, -1)
 }
 
 // A task keeps its pause state and history while identical lines are removed and added.
@@ -311,9 +311,9 @@ func TestCrontabNamesRecoverFromDataLoss(t *testing.T) {
 }
 
 // assertRanOnce checks that exactly these tasks ran at a scheduled time, and that no run was duplicated.
-func (s *taskFixture) assertRanOnce(tasks string, tick time.Time) {
-	s.t.Helper()
-	ran := slices.Sorted(strings.Lines(clitest.ReadFile(s.t, s.out)))
+func (f *taskFixture) assertRanOnce(tasks string, tick time.Time) {
+	f.t.Helper()
+	ran := slices.Sorted(strings.Lines(clitest.ReadFile(f.t, f.out)))
 	var got string
 	for _, line := range ran {
 		if task, isTick := strings.CutSuffix(line, " "+tick.Format(time.RFC3339)+"\n"); isTick {
@@ -321,6 +321,6 @@ func (s *taskFixture) assertRanOnce(tasks string, tick time.Time) {
 		}
 	}
 
-	assert.Equal(s.t, got, tasks, tick, ran)
-	assertNoRepeats(s.t, ran)
+	assert.Equal(f.t, got, tasks, tick, ran)
+	assertNoRepeats(f.t, ran)
 }

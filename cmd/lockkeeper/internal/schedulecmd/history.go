@@ -94,7 +94,7 @@ func withUnfinished(runs []schedule.Run, j *schedule.JobStatus, now time.Time) [
 }
 
 // historyLines lists runs, each with its output below it.
-func (t scheduleFile) historyLines(job string, runs []schedule.Run, now time.Time) []string {
+func (f scheduleFile) historyLines(job string, runs []schedule.Run, now time.Time) []string {
 	if len(runs) == 0 {
 		return []string{job + " has not run yet"}
 	}
@@ -103,7 +103,7 @@ func (t scheduleFile) historyLines(job string, runs []schedule.Run, now time.Tim
 		row("FOR", "BEGAN", "TOOK", "ENDED", "ON", "FENCE", "RUN")
 		for i := range runs {
 			r := &runs[i]
-			scheduled := text.Moment(r.Scheduled.In(t.zone(job)), now)
+			scheduled := text.Moment(r.Scheduled.In(f.zone(job)), now)
 			if r.Triggered {
 				scheduled = "triggered " + scheduled
 			}

@@ -131,8 +131,8 @@ func schedulerNotes(p *monitor.ScheduleProcess) string {
 }
 
 // zone returns the time zone of a job.
-func (t scheduleFile) zone(job string) *time.Location {
-	if j, err := t.job(job); err == nil && j.Location != nil {
+func (f scheduleFile) zone(job string) *time.Location {
+	if j, err := f.job(job); err == nil && j.Location != nil {
 		return j.Location
 	}
 

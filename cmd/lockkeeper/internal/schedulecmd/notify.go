@@ -44,29 +44,29 @@ const (
 
 // reportOutcome updates the metrics, sends the ping and runs on_failure after a run's final attempt. If the next
 // leader will rerun the tick, it only updates the metrics.
-func (c *jobRunner) reportOutcome(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) {
-	c.metrics.CountRun(job.Name, outcome)
+func (r *jobRunner) reportOutcome(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) {
+	r.metrics.CountRun(job.Name, outcome)
 	switch {
 	case outcome == schedule.OK:
-		c.ping(job, "", "")
+		r.ping(job, "", "")
 		return
 	case job.Leader && (outcome == schedule.Stopped || outcome == schedule.Lost) && !errors.Is(problem, schedule.ErrNotRepeated):
 		return
 	}
 
-	c.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service stores only valid UTF-8
+	r.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service stores only valid UTF-8
 	if job.OnFailure != nil {
-		env := c.failureEnv(job, tick, outcome, problem)
-		c.failureHooks.add(job.Name, func(ctx context.Context) {
-			if err := c.runOnFailure(ctx, job, env); err != nil {
-				c.Log.Warn("on_failure has failed", "schedule", c.schedule, "job", job.Name, "error", err)
+		env := r.failureEnv(job, tick, outcome, problem)
+		r.failureHooks.add(job.Name, func(ctx context.Context) {
+			if err := r.runOnFailure(ctx, job, env); err != nil {
+				r.Log.Warn("on_failure has failed", "schedule", r.schedule, "job", job.Name, "error", err)
 			}
 		})
 	}
 }
 
 // failureEnv returns the environment for the on_failure command.
-func (c *jobRunner) failureEnv(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) []string {
+func (r *jobRunner) failureEnv(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) []string {
 	reason, output, _ := strings.Cut(strings.ReplaceAll(problem.Error(), "\x00", ""), "\n") // variables can't contain NUL
 	code := ""
 	var command *commandError
@@ -74,8 +74,8 @@ func (c *jobRunner) failureEnv(job *config.Command, tick schedule.Tick, outcome 
 		code = strconv.Itoa(command.code)
 	}
 
-	return append(c.commonEnv(job),
-		envSchedule+"="+c.schedule,
+	return append(r.commonEnv(job),
+		envSchedule+"="+r.schedule,
 		envJob+"="+job.Name,
 		envScheduled+"="+tick.Scheduled.UTC().Format(time.RFC3339Nano),
 		envOutcome+"="+string(outcome),
@@ -86,18 +86,18 @@ func (c *jobRunner) failureEnv(job *config.Command, tick schedule.Tick, outcome 
 	)
 }
 
-func (c *jobRunner) runOnFailure(ctx context.Context, job *config.Command, env []string) error {
+func (r *jobRunner) runOnFailure(ctx context.Context, job *config.Command, env []string) error {
 	ctx, cancel := context.WithTimeout(ctx, onFailureTimeout)
 	defer cancel()
 
 	last := &tail{}
-	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
+	stdout, stderr := newStream(r.App, r.out, job.Name, stdout, last), newStream(r.App, r.out, job.Name, stderr, last)
 	defer stdout.close()
 	defer stderr.close()
 
 	command := child.Command{
 		Args: job.OnFailure, Env: env, Dir: onFailureDir(job), Stdout: stdout, Stderr: stderr, Grace: time.Second,
-		Throttle: c.throttle, Background: c.background, OutputEnded: closeStreams(stdout, stderr),
+		Throttle: r.throttle, Background: r.background, OutputEnded: closeStreams(stdout, stderr),
 	}
 	began := time.Now()
 	code, err := command.Run(ctx)
@@ -125,11 +125,11 @@ func onFailureDir(job *config.Command) string {
 
 // checkOnFailure warns about on_failure commands that this host can't run, which would otherwise go unnoticed until
 // a job fails.
-func (c *jobRunner) checkOnFailure(t scheduleFile) {
+func (r *jobRunner) checkOnFailure(t scheduleFile) {
 	for i := range t.Jobs {
 		if job := &t.Jobs[i]; job.OnFailure != nil {
 			if err := findProgram(job.OnFailure[0], onFailureDir(job)); err != nil {
-				c.Log.Warn("this host can't run the on_failure command", "schedule", c.schedule, "job", job.Name, "error", err)
+				r.Log.Warn("this host can't run the on_failure command", "schedule", r.schedule, "job", job.Name, "error", err)
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (c *jobRunner) checkOnFailure(t scheduleFile) {
 
 // ping notifies the job's monitoring service, if any, that a run has started ("start"), succeeded ("") or failed
 // ("fail"). See https://healthchecks.io/docs/http_api/.
-func (c *jobRunner) ping(job *config.Command, signal, text string) {
+func (r *jobRunner) ping(job *config.Command, signal, text string) {
 	if job.Ping == nil {
 		return
 	}
@@ -147,14 +147,14 @@ func (c *jobRunner) ping(job *config.Command, signal, text string) {
 		to = to.JoinPath(signal)
 	}
 
-	c.pings.add(job.Name, func(ctx context.Context) {
+	r.pings.add(job.Name, func(ctx context.Context) {
 		retry, err := ping(ctx, to, text)
 		for try := 1; retry && try < pingAttempts && cli.Sleep(ctx, time.Duration(try)*time.Second) == nil; try++ {
 			retry, err = ping(ctx, to, text)
 		}
 
 		if err != nil {
-			c.Log.Warn("failed to send a ping", "schedule", c.schedule, "job", job.Name, "host", job.Ping.Host, "error", err)
+			r.Log.Warn("failed to send a ping", "schedule", r.schedule, "job", job.Name, "host", job.Ping.Host, "error", err)
 		}
 	})
 }

@@ -148,23 +148,23 @@ func runSchedule(ctx context.Context, a *cli.App, t scheduleFile, o runOptions) 
 
 // runJobs calls run, which must return when ctx is canceled. It then waits for on_failure commands, and gives
 // background processes the remainder of --finish.
-func (c *jobRunner) runJobs(ctx context.Context, run func() error) error {
+func (r *jobRunner) runJobs(ctx context.Context, run func() error) error {
 	running, stopped := context.WithCancel(ctx)
 	finishing, finished := context.WithCancel(context.WithoutCancel(ctx))
 	var helpers sync.WaitGroup
 	helpers.Go(func() {
 		<-running.Done()
 		if ctx.Err() != nil {
-			_ = cli.Sleep(finishing, c.finish) // returns early once all background processes have exited
+			_ = cli.Sleep(finishing, r.finish) // returns early once all background processes have exited
 		}
 
 		finished()
 	})
 	err := run()
 	stopped()
-	c.failureHooks.close(onFailureDrainTimeout) // these can leave background processes too
-	if left := c.background.Close(finishing); left > 0 {
-		c.Log.Warn("background tasks are still running, and their output is dropped from now on; --finish waits for them", "schedule", c.schedule, "runs", left)
+	r.failureHooks.close(onFailureDrainTimeout) // these can leave background processes too
+	if left := r.background.Close(finishing); left > 0 {
+		r.Log.Warn("background tasks are still running, and their output is dropped from now on; --finish waits for them", "schedule", r.schedule, "runs", left)
 	}
 
 	finished()
@@ -173,12 +173,12 @@ func (c *jobRunner) runJobs(ctx context.Context, run func() error) error {
 }
 
 // leaderLocks returns the lock names of the leader jobs, which stay held between runs.
-func (t scheduleFile) leaderLocks() (names []string) {
-	for i := range t.Jobs {
-		if t.Jobs[i].Leader {
-			names = append(names, schedule.LockName(t.Name, t.Jobs[i].Name))
-			if former := t.Jobs[i].FormerName; former != "" {
-				names = append(names, schedule.LockName(t.Name, former))
+func (f scheduleFile) leaderLocks() (names []string) {
+	for i := range f.Jobs {
+		if f.Jobs[i].Leader {
+			names = append(names, schedule.LockName(f.Name, f.Jobs[i].Name))
+			if former := f.Jobs[i].FormerName; former != "" {
+				names = append(names, schedule.LockName(f.Name, former))
 			}
 		}
 	}

@@ -47,14 +47,14 @@ type jobRunner struct {
 }
 
 // jobs returns the file's jobs, set up to run their commands through c.
-func (c *jobRunner) jobs(t scheduleFile) []schedule.Job {
-	jobs := t.Work(c.run)
+func (r *jobRunner) jobs(t scheduleFile) []schedule.Job {
+	jobs := t.Work(r.run)
 	for i := range jobs {
 		job := &t.Jobs[i]
 		jobs[i].DiscardOutput = job.DropsOutput
 		jobs[i].Able = func() error { return findProgramOf(job) }
 		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) {
-			c.reportOutcome(job, t, o, withPrivateOutput(err))
+			r.reportOutcome(job, t, o, withPrivateOutput(err))
 		}
 	}
 
@@ -63,9 +63,9 @@ func (c *jobRunner) jobs(t scheduleFile) []schedule.Job {
 
 // run runs a job's command for one tick. On failure, the error includes the last lines of output. A command that
 // was terminated counts as failed regardless of its exit code.
-func (c *jobRunner) run(ctx context.Context, job *config.Command, tick schedule.Tick) error {
+func (r *jobRunner) run(ctx context.Context, job *config.Command, tick schedule.Tick) error {
 	if tick.Attempt == 1 {
-		c.ping(job, "start", "")
+		r.ping(job, "start", "")
 	}
 
 	job, err := withCronDefaults(job)
@@ -74,11 +74,11 @@ func (c *jobRunner) run(ctx context.Context, job *config.Command, tick schedule.
 	}
 
 	last := &tail{}
-	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
+	stdout, stderr := newStream(r.App, r.out, job.Name, stdout, last), newStream(r.App, r.out, job.Name, stderr, last)
 	command := child.Command{
-		Args: job.Args, Env: c.jobEnv(job, tick), Mark: tick.Lease.Owner(), Dir: job.Dir, User: job.Account,
+		Args: job.Args, Env: r.jobEnv(job, tick), Mark: tick.Lease.Owner(), Dir: job.Dir, User: job.Account,
 		Stdout: io.MultiWriter(tick.Output, stdout), Stderr: io.MultiWriter(tick.Output, stderr), Grace: job.Grace,
-		Throttle: c.throttle, Background: c.background, KeepsTasks: job.Line != nil, OutputEnded: closeStreams(stdout, stderr),
+		Throttle: r.throttle, Background: r.background, KeepsTasks: job.Line != nil, OutputEnded: closeStreams(stdout, stderr),
 	}
 	if job.Stdin != "" {
 		command.Stdin = strings.NewReader(job.Stdin)
@@ -92,7 +92,7 @@ func (c *jobRunner) run(ctx context.Context, job *config.Command, tick schedule.
 		}
 	}
 
-	code, wasTerminated, err := c.supervise(ctx, &command, tick)
+	code, wasTerminated, err := r.supervise(ctx, &command, tick)
 	stdout.close()
 	stderr.close()
 	if err != nil {
@@ -100,14 +100,14 @@ func (c *jobRunner) run(ctx context.Context, job *config.Command, tick schedule.
 	}
 
 	if wasTerminated {
-		err = c.terminationError(ctx, job, tick, code)
+		err = r.terminationError(ctx, job, tick, code)
 	}
 
 	return resultOf(err, code, left, last.String(), job.DropsOutput)
 }
 
 // supervise runs a command, and terminates it if the run must stop. ctx is the run's context.
-func (c *jobRunner) supervise(ctx context.Context, command *child.Command, tick schedule.Tick) (code int, wasTerminated bool, err error) {
+func (r *jobRunner) supervise(ctx context.Context, command *child.Command, tick schedule.Tick) (code int, wasTerminated bool, err error) {
 	kill := make(chan os.Signal, 1)
 	command.Signals = kill
 	command.Interrupted = func() { wasTerminated = true }
@@ -117,14 +117,14 @@ func (c *jobRunner) supervise(ctx context.Context, command *child.Command, tick 
 	over, end := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		if !c.mustTerminate(ctx, over, tick.Lease.Done(), tick.Stopped) {
+		if !r.mustTerminate(ctx, over, tick.Lease.Done(), tick.Stopped) {
 			return
 		}
 
 		terminate(context.Cause(ctx))
 		select { // the full grace period applies only while the job's lock is held
 		case <-tick.Lease.Done():
-			if cli.Sleep(over, time.Until(tick.Lease.Deadline().Add(c.lostGrace))) == nil {
+			if cli.Sleep(over, time.Until(tick.Lease.Deadline().Add(r.lostGrace))) == nil {
 				kill <- os.Kill
 			}
 		case <-over.Done():
@@ -191,7 +191,7 @@ type commandError struct {
 func (e *commandError) Unwrap() error { return e.error }
 
 // terminationError describes why a command was terminated and how it exited. ctx is the run's context.
-func (c *jobRunner) terminationError(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
+func (r *jobRunner) terminationError(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
 	how := fmt.Sprintf("ended with exit code %d", code)
 	if code == codeKilled {
 		how = fmt.Sprintf("killed with SIGKILL after its grace period of %s", job.Grace)
@@ -297,7 +297,7 @@ func resolveWindowsProgram(program, absDir string) string {
 }
 
 // mustTerminate blocks until the command must be terminated (true) or has exited (false). ctx is the run's context.
-func (c *jobRunner) mustTerminate(ctx, over context.Context, lost, stopped <-chan struct{}) bool {
+func (r *jobRunner) mustTerminate(ctx, over context.Context, lost, stopped <-chan struct{}) bool {
 	select {
 	case <-ctx.Done():
 	case <-over.Done():
@@ -305,12 +305,12 @@ func (c *jobRunner) mustTerminate(ctx, over context.Context, lost, stopped <-cha
 	}
 
 	select {
-	case <-c.stopping:
+	case <-r.stopping:
 	default:
 		return true
 	}
 
-	left := c.finish
+	left := r.finish
 	if timeout, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(timeout))
 	}
@@ -331,9 +331,9 @@ func (c *jobRunner) mustTerminate(ctx, over context.Context, lost, stopped <-cha
 
 // commonEnv returns the environment shared by all of a job's commands. Commands that run as another user inherit
 // only a few variables, because the rest may contain secrets.
-func (c *jobRunner) commonEnv(job *config.Command) []string {
-	env := make([]string, 0, len(c.Env)+len(job.Env)+10)
-	for name, value := range c.Env {
+func (r *jobRunner) commonEnv(job *config.Command) []string {
+	env := make([]string, 0, len(r.Env)+len(job.Env)+10)
+	for name, value := range r.Env {
 		if job.Account == nil || slices.Contains([]string{"PATH", "LANG", "TZ"}, name) {
 			env = append(env, name+"="+value)
 		}
@@ -344,8 +344,8 @@ func (c *jobRunner) commonEnv(job *config.Command) []string {
 }
 
 // jobEnv returns the environment for a run. Lockkeeper's variables come last, so they take precedence.
-func (c *jobRunner) jobEnv(job *config.Command, tick schedule.Tick) []string {
-	return append(c.commonEnv(job),
+func (r *jobRunner) jobEnv(job *config.Command, tick schedule.Tick) []string {
+	return append(r.commonEnv(job),
 		child.EnvName+"="+tick.Lease.Name(),
 		child.EnvFence+"="+tick.Lease.Fence().String(),
 		child.EnvOwner+"="+tick.Lease.Owner(),

@@ -125,18 +125,18 @@ func (s *source) load(data []byte) (scheduleFile, error) {
 }
 
 // origin describes where the schedule came from, for use in messages.
-func (t scheduleFile) origin() monitor.Origin {
-	if t.File == "" {
-		return monitor.ScheduleOnRedis(t.Name)
+func (f scheduleFile) origin() monitor.Origin {
+	if f.File == "" {
+		return monitor.ScheduleOnRedis(f.Name)
 	}
 
-	origin := monitor.ScheduleFile(t.File)
-	if t.Crontab == nil {
+	origin := monitor.ScheduleFile(f.File)
+	if f.Crontab == nil {
 		return origin
 	}
 
-	flags := []string{"--" + crontabFlag, t.File, "--" + crontabNameFlag, t.Name}
-	if t.Crontab.HasUsers {
+	flags := []string{"--" + crontabFlag, f.File, "--" + crontabNameFlag, f.Name}
+	if f.Crontab.HasUsers {
 		flags = append(flags, "--"+crontabUsersFlag)
 	}
 
@@ -144,19 +144,19 @@ func (t scheduleFile) origin() monitor.Origin {
 }
 
 // job returns the named job.
-func (t scheduleFile) job(name string) (*config.Command, error) {
-	for i := range t.Jobs {
-		if t.Jobs[i].Name == name {
-			return &t.Jobs[i], nil
+func (f scheduleFile) job(name string) (*config.Command, error) {
+	for i := range f.Jobs {
+		if f.Jobs[i].Name == name {
+			return &f.Jobs[i], nil
 		}
 	}
 
-	return nil, cli.Usagef("%s has no job %s; available jobs: %s", t.File, cli.QuoteArg(name), strings.Join(t.jobNames(), ", "))
+	return nil, cli.Usagef("%s has no job %s; available jobs: %s", f.File, cli.QuoteArg(name), strings.Join(f.jobNames(), ", "))
 }
 
-func (t scheduleFile) jobNames() (names []string) {
-	for i := range t.Jobs {
-		names = append(names, t.Jobs[i].Name)
+func (f scheduleFile) jobNames() (names []string) {
+	for i := range f.Jobs {
+		names = append(names, f.Jobs[i].Name)
 	}
 
 	return names
@@ -220,10 +220,10 @@ func onConsole(a *cli.App, c *cobra.Command, run func(ctx context.Context, k *co
 
 // lookUp returns the file with the job names registered in Redis, and the job named by args, or nil. A crontab job
 // can also be selected by the name that schedule check prints.
-func (t scheduleFile) lookUp(ctx context.Context, k *cli.Console, args []string) (named scheduleFile, job *config.Command, err error) {
-	named = t
-	if t.Crontab != nil {
-		named, err = newRegistry(k.Locks, t).lookUp(ctx)
+func (f scheduleFile) lookUp(ctx context.Context, k *cli.Console, args []string) (named scheduleFile, job *config.Command, err error) {
+	named = f
+	if f.Crontab != nil {
+		named, err = newRegistry(k.Locks, f).lookUp(ctx)
 	}
 
 	if err != nil || len(args) == 0 {
@@ -231,7 +231,7 @@ func (t scheduleFile) lookUp(ctx context.Context, k *cli.Console, args []string)
 	}
 
 	job, err = named.job(args[0])
-	inFile := slices.Index(t.jobNames(), args[0])
+	inFile := slices.Index(f.jobNames(), args[0])
 	if err != nil && inFile >= 0 {
 		return named, &named.Jobs[inFile], nil
 	}
