@@ -300,7 +300,7 @@ func (l *Lock) newCall(ctx context.Context, mode acquireMode) call {
 type firstCall struct {
 	call
 	waitQueue waitQueue
-	hold      leaseFixture
+	hold      hold
 }
 
 // sendFirstRequest sends a queue's first request from the caller's goroutine, which saves two goroutine switches. The
@@ -431,7 +431,7 @@ func (a *call) waitingCall() *call { return a }
 func (*call) noteQueued(core.Instant) {} // the calls for a mutex share one position
 
 // accept creates the call's lease on a hold, registers it for renewal, and wakes the caller.
-func (a *call) accept(h *leaseFixture, now core.Instant, wasContended bool) {
+func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	c := a.lock.c
 	l := &a.leaseStorage
 	*l = Lease{lock: a.lock, hold: h, isReleasedByCall: a.mode.isReleasedByCall, wasContended: wasContended, turn: h.core.Turns(), began: now}

@@ -65,11 +65,11 @@ type Client struct {
 	retryQueues     map[retryQueueKey]*retryQueue   // the requests that wait for their turn after a failure
 	undos           undos                           // background cleanup after failed calls
 	releasing       map[lockOwner]struct{}          // owners whose release is being retried
-	awaitingRelease map[*leaseFixture]struct{}      // holds ended by Release or Close, until they are released or left to an undo
+	awaitingRelease map[*hold]struct{}              // holds ended by Release or Close, until they are released or left to an undo
 	listener        listener
 
 	pendingReleases map[string][]*pendingRelease // releases that continue after their caller has returned, by key
-	pastMaxHold     map[*leaseFixture]struct{}   // locks that have reached their WithMaxHold, and are not freed yet
+	pastMaxHold     map[*hold]struct{}           // locks that have reached their WithMaxHold, and are not freed yet
 
 	nextOutageWarning core.Instant
 }
@@ -132,8 +132,8 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		retryQueues:     make(map[retryQueueKey]*retryQueue),
 		undos:           undos{running: make(map[*undo]struct{}), awaitingAnswer: make(map[lockOwner]*undo)},
 		pendingReleases: make(map[string][]*pendingRelease),
-		pastMaxHold:     make(map[*leaseFixture]struct{}),
-		awaitingRelease: make(map[*leaseFixture]struct{}),
+		pastMaxHold:     make(map[*hold]struct{}),
+		awaitingRelease: make(map[*hold]struct{}),
 		releasing:       make(map[lockOwner]struct{}),
 	}
 	c.batchers = c.newBatchers()

@@ -170,7 +170,7 @@ func (l *Lease) endWrite(holds []lockproto.Hold, isAnswered bool) (isCurrent boo
 
 // describeForWriteLocked returns the hold's expected state in Redis. It omits the fencing token if RaiseFence may have
 // changed it.
-func (h *leaseFixture) describeForWriteLocked() lockproto.Hold {
+func (h *hold) describeForWriteLocked() lockproto.Hold {
 	if h.mayBeRaised {
 		return h.describe(anyFence)
 	}

@@ -86,7 +86,7 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 const maxRaise = Fence(1 << 52)
 
 // sendRaise asks for a fencing token above seen.
-func (h *leaseFixture) sendRaise(ctx context.Context, deadline core.Instant, seen Fence) (lockproto.RaiseReply, error) {
+func (h *hold) sendRaise(ctx context.Context, deadline core.Instant, seen Fence) (lockproto.RaiseReply, error) {
 	l := h.lock
 	c := l.c
 	raise := lockproto.Raise{Keys: &l.keys, Owner: h.core.Owner, TTL: l.ttl, AboveFence: uint64(seen)}

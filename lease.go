@@ -28,7 +28,7 @@ import (
 // or lost. All methods are safe for concurrent use.
 type Lease struct {
 	lock  *Lock
-	hold  *leaseFixture // nil for the lease of All
+	hold  *hold         // nil for the lease of All
 	parts []*Lease      // for All: the lease of each lock, sorted by name
 	outer *Lease        // for a reentrant call: the lease that its context already held
 	fence atomic.Uint64 // unused by a nested lease, which has the outer lease's token
@@ -446,9 +446,9 @@ func (b *boundContext) Err() error {
 	return b.Context.Err()
 }
 
-// A leaseFixture is a lock that Redis has granted to this process. Local calls use it in turn, each with its own Lease. The
+// A hold is a lock that Redis has granted to this process. Local calls use it in turn, each with its own Lease. The
 // client's mutex guards it.
-type leaseFixture struct {
+type hold struct {
 	core      *core.Hold
 	waitQueue *waitQueue // nil if the lock was acquired without a queue
 	lock      *Lock      // the Lock of the first call, which has the keys
@@ -465,19 +465,19 @@ type leaseFixture struct {
 }
 
 // holdOf returns the hold to which one of the keeper's records belongs.
-func holdOf(l *core.Lease) *leaseFixture { return l.Holder.(*leaseFixture) }
+func holdOf(l *core.Lease) *hold { return l.Holder.(*hold) }
 
 // start links a new hold with its queue, its lock and the keeper's record.
-func (h *leaseFixture) start(wq *waitQueue, l *Lock) {
+func (h *hold) start(wq *waitQueue, l *Lock) {
 	h.waitQueue = wq
 	h.lock = l
 	h.core.Lease.Holder = h
 }
 
-func (h *leaseFixture) id() lockOwner { return lockOwner{h.lock.key(), h.core.Owner} }
+func (h *hold) id() lockOwner { return lockOwner{h.lock.key(), h.core.Owner} }
 
 // describe returns the hold's expected state in Redis. fence may be anyFence.
-func (h *leaseFixture) describe(fence uint64) lockproto.Hold {
+func (h *hold) describe(fence uint64) lockproto.Hold {
 	return lockproto.Hold{Keys: &h.lock.keys, Owner: h.core.Owner, Slot: h.core.Slot, Fence: fence}
 }
 
@@ -485,7 +485,7 @@ func (h *leaseFixture) describe(fence uint64) lockproto.Hold {
 const anyFence = 0
 
 // lose ends a hold prematurely. The current lease is lost, and local waiters must acquire the lock from Redis.
-func (h *leaseFixture) lose(end core.End, now core.Instant) {
+func (h *hold) lose(end core.End, now core.Instant) {
 	c := h.lock.c
 	c.mu.Lock()
 	c.keeper.Drop(&h.core.Lease)
@@ -555,7 +555,7 @@ func (l *Lease) endAtMaxHold() {
 }
 
 // freeAfterMarginLocked frees the lock of a hold that has reached its WithMaxHold, once the work has had the margin to stop.
-func (h *leaseFixture) freeAfterMarginLocked(now core.Instant) {
+func (h *hold) freeAfterMarginLocked(now core.Instant) {
 	if h.marginTimer != nil {
 		return
 	}

@@ -338,7 +338,7 @@ func (l *Lock) sendRelease(ctx context.Context, deadline core.Instant, r lockpro
 }
 
 // undoUnanswered completes a release by undoing the owner's unanswered requests, which may still run.
-func (h *leaseFixture) undoUnanswered(ctx context.Context) {
+func (h *hold) undoUnanswered(ctx context.Context) {
 	c := h.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -371,7 +371,7 @@ type pendingRelease struct {
 }
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
-func (h *leaseFixture) startPendingReleaseLocked(ctx context.Context, unanswered core.Unanswered) *pendingRelease {
+func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Unanswered) *pendingRelease {
 	c := h.lock.c
 	key := h.lock.key()
 	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered)}
@@ -421,7 +421,7 @@ func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 }
 
 // newUndoLocked returns an undo that releases the hold in the background.
-func (h *leaseFixture) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *undo {
+func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *undo {
 	if h.marginTimer != nil {
 		h.marginTimer.Stop()
 		delete(h.lock.c.pastMaxHold, h)

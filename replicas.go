@@ -284,7 +284,7 @@ const maxPrimarySwitch = 2500 * time.Millisecond
 
 // releaseOnNewPrimary repeats a release in the background, with Config.Sentinel. If the first one has gone
 // to a former primary, the new one would keep the lock for its whole TTL.
-func (h *leaseFixture) releaseOnNewPrimary(ctx context.Context) {
+func (h *hold) releaseOnNewPrimary(ctx context.Context) {
 	c := h.lock.c
 	if c.cfg.Sentinel == nil {
 		return

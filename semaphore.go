@@ -330,7 +330,7 @@ func (p *sharerPosition) waitingCall() *call { return p.call }
 // noteQueued reorders the positions as early as possible, because a grant keeps the label that it was issued with.
 func (p *sharerPosition) noteQueued(now core.Instant) { p.queue.assignPositions(now) }
 
-func (p *sharerPosition) accept(h *leaseFixture, now core.Instant, wasContended bool) {
+func (p *sharerPosition) accept(h *hold, now core.Instant, wasContended bool) {
 	q := p.queue
 	a := q.nextCall(p)
 	a.accept(h, now, wasContended || q.former.held != nil)

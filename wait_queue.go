@@ -24,8 +24,8 @@ type waitQueue struct {
 	lock      *Lock  // the Lock of the first call, which has the keys
 	id        string // its key in Client.waitQueues: the key of a mutex, or the owner of a sharer
 	core      core.WaitQueue
-	firstHold *leaseFixture // allocated in advance for the first hold; nil once it is used
-	retry     *retryEntry   // nil until a request has had to wait in a retry queue
+	firstHold *hold       // allocated in advance for the first hold; nil once it is used
+	retry     *retryEntry // nil until a request has had to wait in a retry queue
 
 	backgroundCtx context.Context // the context of the call for which the last request was sent
 
@@ -63,7 +63,7 @@ type queueWaiter interface {
 	noteQueued(now core.Instant)
 
 	// accept takes the next turn with a hold. wasContended means that the lock had other holders during the wait.
-	accept(h *leaseFixture, now core.Instant, wasContended bool)
+	accept(h *hold, now core.Instant, wasContended bool)
 
 	// reject ends the wait with an error.
 	reject(err error)
@@ -267,7 +267,7 @@ func (wq *waitQueue) serve(now core.Instant, w *core.Waiter) {
 	waiter := w.Call.(queueWaiter)
 	h := wq.firstHold
 	if h == nil {
-		h = new(leaseFixture)
+		h = new(hold)
 	}
 
 	wq.firstHold = nil
@@ -282,7 +282,7 @@ func (wq *waitQueue) serve(now core.Instant, w *core.Waiter) {
 }
 
 // dropHold makes the waiters contact Redis after a hold has ended without a release.
-func (wq *waitQueue) dropHold(now core.Instant, h *leaseFixture) {
+func (wq *waitQueue) dropHold(now core.Instant, h *hold) {
 	if h.core == wq.core.Hold() && h.core.Lease.End() != core.Expired {
 		wq.heldUntil = now
 	}
@@ -306,7 +306,7 @@ func (wq *waitQueue) holder(now core.Instant) *HeldError {
 		return wq.last.held
 	}
 
-	return h.Lease.Holder.(*leaseFixture).current.heldErrorLocked(now)
+	return h.Lease.Holder.(*hold).current.heldErrorLocked(now)
 }
 
 // lastAnswer returns the lock's holder and the last Redis error, if known.
