@@ -79,11 +79,10 @@ test: deps ## the quick tests of the lock, the schedule, the flush, the commands
 
 test-short: test
 
-# Many packages are tested through their callers, so every test counts toward every package of the product.
-cover: COVERED = $$(go list ./... | grep -Ev '/internal/test/|/(clitest|flushtest)$$|/examples/|/packaging' | paste -sd , -)
+# Many packages are tested through their callers, so every test counts toward every package.
 cover: ARGS ?= -short
 cover: deps ## cross-package statement coverage of the quick tests, in coverage.html; ARGS= adds the long tests
-	@$(call gotest,.) $(ARGS) -coverpkg=$(COVERED) -coverprofile=coverage.out $(PACKAGES); status=$$?; \
+	@$(call gotest,.) $(ARGS) -coverpkg=./... -coverprofile=coverage.out $(PACKAGES); status=$$?; \
 	scripts/cover.sh coverage.out && go tool cover -html=coverage.out -o coverage.html && exit $$status
 
 test-all: deps-all lint ## lint, race detector, long tests, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and lab's short tests

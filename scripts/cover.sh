@@ -4,11 +4,13 @@
 # block once per test binary. A block is covered if any of them ran it.
 set -euo pipefail
 profile=$1
+not_product='/internal/test/|/(clitest|flushtest|examples|packaging)/'
 
 {
 	echo 'mode: set'
 	# Each line is "FILE:RANGE STATEMENTS COUNT".
-	awk 'NR > 1 { runs[$1 " " $2] += $3 } END { for (block in runs) print block, (runs[block] > 0) }' "$profile" | sort
+	awk 'NR > 1 { runs[$1 " " $2] += $3 } END { for (block in runs) print block, (runs[block] > 0) }' "$profile" |
+		grep -Ev "$not_product" | sort
 } >"$profile.merged"
 mv "$profile.merged" "$profile"
 
