@@ -28,7 +28,7 @@ func newLedger(t *testing.T) *testLedger {
 	t.Cleanup(conn.Close)
 	keys := ledger.Keys{
 		Dirty: "dirty", Versions: "versions", Clock: "clock", Changed: "changed", Deleted: "deleted", Epoch: "epoch",
-		Parked: "parked", Waiting: "waiting", Cursors: "cursors", Control: "control",
+		Parked: "parked", Waiting: "waiting", Cursors: "cursors", Control: "control", StagingLog: "staging",
 		Digests: func(table string) string { return "digests:" + table },
 		Held:    func(table string) string { return "held:" + table },
 	}
