@@ -269,7 +269,7 @@ func TestOpenExplainsServerErrors(t *testing.T) {
 			}
 			want := "does not support TLS, but the URL requires it"
 			if kind == "MySQL" { // it generates a self-signed certificate
-				want = "certificate is not encrypted"
+				want = "certificate is not trusted"
 			}
 			check(t, editURL(t, database.URL, setQuery(option)), want, "")
 		})
