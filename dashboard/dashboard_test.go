@@ -74,7 +74,7 @@ func TestPageWorksUnderPathPrefix(t *testing.T) {
 	breakURL := site + "api/v1/locks/orders/break?fence=" + lease.Fence().String()
 	response = request("POST", breakURL, viewer)
 	assert.Contains(t, response, "ann has read-only access")
-	assert.NotContains(t, response, "is taken")
+	assert.NotContains(t, response, "was revoked")
 
 	response = request("POST", breakURL, operator)
 	assert.Contains(t, response, "was revoked from web-1")

@@ -343,7 +343,7 @@ var mutexMistakes = []mistake{
 	},
 }
 
-// semaphoreMistakes apply to the history of a three-slot semaphore that foundSecond has exclusive holders.
+// semaphoreMistakes apply to the history of a three-slot semaphore that also has exclusive holders.
 var semaphoreMistakes = []mistake{
 	{
 		name: "two holders in one slot", oracle: "O1", minPercent: 100,

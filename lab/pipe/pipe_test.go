@@ -260,7 +260,7 @@ func TestSlotsWithoutFaults(t *testing.T) {
 }
 
 // idle returns how many holds ended while a call had been waiting for some time, and the longest time
-// until the next hold start.
+// until the next hold began.
 func (r Result) idle() (waited int, longest time.Duration) {
 	const minWait = oracle.Time(10 * time.Millisecond)
 	history := r.world.history

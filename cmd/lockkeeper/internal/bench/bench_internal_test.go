@@ -238,7 +238,7 @@ func TestKeysOfListsAllKeysOfLock(t *testing.T) {
 	}
 }
 
-// With one goroutine, no row appears twice, and the announcement has the permission load.
+// With one goroutine, no row appears twice, and the announcement has the right load.
 func TestOneGoroutineSkipsRedundantSteps(t *testing.T) {
 	var announcement string
 	b := &bench{o: Options{Goroutines: 1, Leases: 10, Duration: time.Minute}}
