@@ -77,7 +77,7 @@ type Mapping struct {
 	Create bool
 
 	// Name identifies the mapping wherever the engine accepts or reports a table name; see Names. It is required
-	// with SQL or Func.
+	// with SQL or Func, unless Table is set.
 	Name string `json:",omitempty"`
 
 	// Each, if non-nil, writes one row per field, member or element. The mapping then deletes rows only if Missing

@@ -10,7 +10,8 @@ import (
 
 // If an edit gives a take mapping a misspelled field name, the mapping would consume entries and lose their values.
 // Only real entries can reveal that, and a queue is often empty when its worker starts. So while a new field is
-// unverified, the consumer (package take) asks before it consumes entries, and again before it writes them.
+// unverified, the consumer (package take) asks before it consumes entries, and again before it writes them. That
+// costs some CPU for as long as no entry has the field.
 //
 // For example, after a queue's mapping is edited to read "amount" instead of "total":
 //

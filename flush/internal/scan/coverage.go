@@ -79,6 +79,8 @@ type seenRequest struct {
 
 // answerByCapture reports whether change capture replaces the scan that another job has requested in search of parent
 // rows. If so, a later call answers the request, once the changes before it have been marked as dirty.
+//
+// The request covers the whole job, so a scanner still scans if any of its mappings lacks change capture.
 func (s *scanner) answerByCapture(control ledger.Control) bool {
 	answered := s.answered.Load()
 	onlyAwaitsParents := control.FullScanRequest() <= answered && answered < control.ScanRequest()
