@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 )
 
 // Options are the settings of a run.
@@ -213,15 +213,15 @@ func (b *bench) prepare(ctx context.Context) error {
 		}
 
 		if err := b.tryHandoff(requestCtx, clients[0], clients[1]); err != nil {
-			if rights.Refused(err) && len(missing) > 0 {
+			if acl.Refused(err) && len(missing) > 0 {
 				return &PermissionError{Missing: missing, Err: err}
 			}
 
 			return err
 		}
 
-		b.noteMissing(missing, rights.NobodyWoken)
-		b.noteMissing(missing, rights.DeadServed)
+		b.noteMissing(missing, acl.NobodyWoken)
+		b.noteMissing(missing, acl.DeadServed)
 		b.inspectServer(requestCtx, clients[0].Server)
 		b.announce()
 		return nil
@@ -232,7 +232,7 @@ func (b *bench) prepare(ctx context.Context) error {
 func (b *bench) noteMissing(missing []string, effect string) {
 	var lacks []string
 	for _, permission := range missing {
-		if rights.Without(permission) == effect {
+		if acl.Without(permission) == effect {
 			lacks = append(lacks, permission)
 		}
 	}

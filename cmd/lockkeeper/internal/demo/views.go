@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -59,7 +59,7 @@ func (v *viewCounter) countOne(ctx context.Context) error {
 		case err == nil:
 			v.counted.Store(n)
 			return nil
-		case ctx.Err() != nil, rights.Refused(err):
+		case ctx.Err() != nil, acl.Refused(err):
 			return fmt.Errorf("count a view: %w", err)
 		}
 
@@ -93,7 +93,7 @@ func (e *environment) storedViews(ctx context.Context) (n int64, err error) {
 // compareViews waits for the workers to consume all views, and sums the rows. If the server may evict any key or
 // the user lacks permissions, the counter can't start. The comparison is then skipped without failing the demo.
 func (s *scenario) compareViews(ctx context.Context) (*Views, error) {
-	if err := s.views.err; rights.Refused(err) {
+	if err := s.views.err; acl.Refused(err) {
 		return &Views{Skipped: err.Error()}, nil
 	} else if err != nil {
 		return nil, err

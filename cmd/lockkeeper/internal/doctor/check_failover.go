@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -39,7 +39,7 @@ func checkFailover(f *Facts) []Finding {
 
 func (f *Facts) missingFailoverPermissions() (findings []Finding) {
 	const why = "a planned failover can leave a lock with two holders and run a guarded job twice for the same tick"
-	grant := rights.Grant(f.User, []string{"+wait", "+info"})
+	grant := acl.Grant(f.User, []string{"+wait", "+info"})
 	switch {
 	case f.Topology != cli.Sentinel:
 	case f.LacksWait || slices.Contains(f.Permissions.Missing, "+info"):
@@ -58,7 +58,7 @@ func (f *Facts) missingFailoverPermissions() (findings []Finding) {
 
 // grantAtSentinels returns the command that grants permissions to the Sentinel user.
 func (f *Facts) grantAtSentinels(missing string) string {
-	return rights.Grant(cmp.Or(f.SentinelUser, "default"), nil) + " " + missing
+	return acl.Grant(cmp.Or(f.SentinelUser, "default"), nil) + " " + missing
 }
 
 func (f *Facts) missingFailoverFlags() []Finding {
@@ -98,7 +98,7 @@ func (f *Facts) checkConfiguredPause() []Finding {
 	switch t := f.Trials.Pause; {
 	case t.isRejected() && script.Denied(script.ErrorText(t.Err)):
 		return problem(Serious, "user "+f.User+" lacks permission to detect a failover", "with "+flag+", locks can't be acquired",
-			"grant access on every server", rights.Grant(f.User, []string{"+info"}))
+			"grant access on every server", acl.Grant(f.User, []string{"+info"}))
 	case t.isRejected():
 		return problem(Serious, "the failover pause does not work on this server: "+script.ErrorText(t.Err), "with "+flag+", locks can't be acquired", "remove the flag and "+checkTheFence)
 	case errors.Is(t.Warning, replication.ErrNoIdentity):

@@ -8,15 +8,15 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Follow is the result of testing change capture.
 type Follow struct {
-	Sources  []flush.Source      // source types of the mappings with follow; nil if there are none
-	Required rights.Requirements // permissions for both keyspace notifications and client tracking
+	Sources  []flush.Source   // source types of the mappings with follow; nil if there are none
+	Required acl.Requirements // permissions for both keyspace notifications and client tracking
 
 	// The results of flush.TryFollow.
 	State flush.FollowState
@@ -45,7 +45,7 @@ func tryFollow(ctx context.Context, conn lockkeeper.Conn, cfg flush.Config, pref
 		return f
 	}
 
-	f.Required = rights.Follow(prefix, onCluster, writes)
+	f.Required = acl.Follow(prefix, onCluster, writes)
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
 
@@ -72,7 +72,7 @@ func checkFollow(f *Facts) []Finding {
 	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {
 	case script.Denied(w.Err.Error()):
-		return problem(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", rights.Grant(f.User, f.forServer(w.Required).Rights()))
+		return problem(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", acl.Grant(f.User, f.forServer(w.Required).Permissions()))
 	case strings.Contains(w.Err.Error(), "notifications are off"):
 		return problem(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
@@ -186,7 +186,7 @@ func checkLock(f *Facts) []Finding {
 	case errors.As(t.Err, new(*replication.TooFewError)):
 		return problem(Serious, what, "with this value of --"+cli.ReplicasFlag+", locks can't be acquired", "bring the replicas back online, or lower the value")
 	case f.lacksWaitForReplicas():
-		return problem(Serious, what, "with --"+cli.ReplicasFlag+", locks can't be acquired", "allow WAIT on every server, or remove the flag", rights.Grant(f.User, []string{"+wait"}))
+		return problem(Serious, what, "with --"+cli.ReplicasFlag+", locks can't be acquired", "allow WAIT on every server, or remove the flag", acl.Grant(f.User, []string{"+wait"}))
 	case t.isRejected() && f.Locks.Replicas > 0 && script.LacksCommand(script.ErrorText(t.Err)):
 		return problem(Serious, what, why, "if the missing command is WAIT, remove the --"+cli.ReplicasFlag+" flag")
 	case t.isRejected():

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
@@ -139,15 +139,15 @@ type impact struct {
 
 // groupByImpact groups missing permissions by their effect, most severe first.
 func (f *Facts) groupByImpact(missing []string) (list []impact) {
-	for _, without := range []string{"", rights.NoMigration, rights.NobodyWoken, rights.DeadServed, rights.NoList} {
+	for _, without := range []string{"", acl.NoMigration, acl.NobodyWoken, acl.DeadServed, acl.NoList} {
 		l := impact{level: Serious}
 		if without != "" {
 			l.level, l.why = Warning, "locks work, but "+without
 		}
 
 		for _, right := range missing {
-			meaning := rights.Without(right)
-			if f.Flush && meaning == rights.NoList {
+			meaning := acl.Without(right)
+			if f.Flush && meaning == acl.NoList {
 				meaning = "" // flush workers require SCAN
 			}
 
@@ -175,7 +175,7 @@ func (f *Facts) missingPermissions() []Finding {
 			}
 		}
 
-		findings = append(findings, problem(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.permissions, " ")), l.why, "", rights.Grant(f.User, l.permissions))...)
+		findings = append(findings, problem(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.permissions, " ")), l.why, "", acl.Grant(f.User, l.permissions))...)
 	}
 
 	if len(findings) > 0 {
@@ -262,13 +262,13 @@ func checkEncryption(f *Facts) []Finding {
 func checkSettings(f *Facts) []Finding {
 	const why = "the command requires an ACL permission, and some managed services block it for all users"
 	if f.Info == nil {
-		return problem(Note, "INFO was denied, so most checks were skipped", why, "use a Redis user with these permissions", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
+		return problem(Note, "INFO was denied, so most checks were skipped", why, "use a Redis user with these permissions", acl.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
 	}
 
 	var findings []Finding
 	if f.Config == nil {
 		findings = problem(Note, "CONFIG was denied, so the settings for persistence, required replicas, timeouts and buffers were not checked", why,
-			"use a Redis user with these permissions, or check the settings of your managed service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
+			"use a Redis user with these permissions, or check the settings of your managed service", acl.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
 	}
 
 	if hidden := f.hiddenFacts(); len(hidden) > 0 {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
@@ -85,7 +85,7 @@ func (f *Facts) takeReplicas() (findings []Finding) {
 	const why = "a failover could restore entries that were already written, so a worker " +
 		"without this permission pauses its take mappings (on some servers, it only warns)"
 	const risk = "a failover can restore entries that were already written, which halts the job"
-	switch grant := rights.Grant(f.User, []string{"+wait"}); {
+	switch grant := acl.Grant(f.User, []string{"+wait"}); {
 	case f.LacksWait && len(f.Replicas) > 0:
 		findings = problem(Serious, "user "+f.User+" lacks permission to wait for staged batches to replicate", why, "allow WAIT on every server", grant)
 	case f.LacksWait && f.Info.listsReplicas():

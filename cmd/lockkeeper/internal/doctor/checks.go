@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 )
 
 // sentinelCheck is the only check that applies to a Sentinel.
@@ -69,7 +69,7 @@ func (f *Facts) setting(name string) (int64, bool) {
 }
 
 // forServer removes the permissions that the server doesn't support.
-func (f *Facts) forServer(use rights.Requirements) rights.Requirements {
+func (f *Facts) forServer(use acl.Requirements) acl.Requirements {
 	if f.NoChannelACLs {
 		use.Channels = nil
 	}

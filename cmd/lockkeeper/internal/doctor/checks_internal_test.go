@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/store"
@@ -27,7 +27,7 @@ import (
 func healthy() *Facts {
 	return &Facts{
 		Address: "redis.example.com:6379", Server: "redis.example.com:6379", Topology: cli.OneServer,
-		User: "locks", TTL: 10 * time.Second, Required: rights.Locks("lockkeeper:"),
+		User: "locks", TTL: 10 * time.Second, Required: acl.Locks("lockkeeper:"),
 		At: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC),
 		Info: Info{
 			"redis_version": "7.0.15", "redis_mode": "standalone", "role": "master", "cluster_enabled": "0",
@@ -579,7 +579,7 @@ func TestEachProblemIsReportedByOneCheck(t *testing.T) {
 
 func TestUnknownFactsOnlyAffectSettingsCheck(t *testing.T) {
 	t.Parallel()
-	for _, f := range Diagnose(&Facts{Required: rights.Locks(""), Network: Network{Local: true}}).Findings {
+	for _, f := range Diagnose(&Facts{Required: acl.Locks(""), Network: Network{Local: true}}).Findings {
 		if f.Check != "settings" {
 			assert.Equal(t, f.Level, OK, f)
 		}

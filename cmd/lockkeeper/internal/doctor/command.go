@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/schedulecmd"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
@@ -187,8 +187,8 @@ func loadConfig(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 }
 
 // requiredPermissions returns the permissions that the Redis user needs.
-func requiredPermissions(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) rights.Requirements {
-	required := rights.Locks(a.Prefix)
+func requiredPermissions(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) acl.Requirements {
+	required := acl.Locks(a.Prefix)
 	if s.Options().DB != 0 {
 		required.Commands = append(required.Commands, "select")
 	}
@@ -198,18 +198,18 @@ func requiredPermissions(a *cli.App, s *cli.Server, j *flushfile.Definition, sch
 	}
 
 	if j != nil {
-		required = required.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Requirements{Commands: flush.FurtherCommands(j.Mappings)})
+		required = required.And(acl.Worker(dataKeys(j.Mappings)...)).And(acl.Requirements{Commands: flush.FurtherCommands(j.Mappings)})
 		if len(j.NamesWithTake("")) > 0 && s.Topology() == cli.Cluster {
-			required = required.And(rights.TakeOnCluster(a.Prefix))
+			required = required.And(acl.TakeOnCluster(a.Prefix))
 		}
 
 		if slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Changed != "" }) && s.Topology() == cli.Cluster {
-			required = required.And(rights.ChangedOnCluster(a.Prefix))
+			required = required.And(acl.ChangedOnCluster(a.Prefix))
 		}
 	}
 
 	if schedule {
-		required = required.And(rights.Schedule())
+		required = required.And(acl.Schedule())
 	}
 
 	return required

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -16,11 +16,11 @@ type Facts struct {
 	Address  string // as shown in the report; several addresses for a cluster
 	Server   string // the address of this server
 	At       time.Time
-	TTL      time.Duration       // lock TTL
-	Flush    bool                // a flush job uses the server
-	Takes    bool                // the flush job has take mappings
-	Required rights.Requirements // permissions that the Redis user needs
-	User     string              // Redis user name
+	TTL      time.Duration    // lock TTL
+	Flush    bool             // a flush job uses the server
+	Takes    bool             // the flush job has take mappings
+	Required acl.Requirements // permissions that the Redis user needs
+	User     string           // Redis user name
 	Follow   Follow
 	Trials   Trials
 	Unseen   []string // see flushstate.Server.Unseen

@@ -16,8 +16,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -32,7 +32,7 @@ type Target struct {
 	Address  string        // as shown in the report
 	Prefix   string        // Lockkeeper's key prefix
 	TTL      time.Duration // lock TTL
-	Required rights.Requirements
+	Required acl.Requirements
 	Flush    bool
 	Takes    bool // the flush job has take mappings
 	Locks    cli.LockFlags
@@ -246,7 +246,7 @@ func (p *Target) slowest(ctx context.Context, f *Facts) error {
 // permissions finds missing permissions and commands. They stay unknown if the server is unresponsive or returns a
 // transient error.
 func (p *Target) permissions(ctx context.Context, f *Facts) error {
-	lack, err := rights.Missing(ctx, p.Conn, p.Required, trialName())
+	lack, err := acl.Missing(ctx, p.Conn, p.Required, trialName())
 	var reply *lockkeeper.ReplyError
 	f.Permissions = Permissions{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Denied, Unsupported: lack.Unsupported, Err: err}
 	return err
@@ -311,7 +311,7 @@ func (p *Target) replicas(ctx context.Context, f *Facts) error {
 func inspectAll(ctx context.Context, s *cli.Server, p Target) ([]*Facts, error) {
 	p.Address, p.Topology = s.Address, s.Topology()
 	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
-		p.Required = p.Required.And(rights.Requirements{Commands: []string{"wait"}})
+		p.Required = p.Required.And(acl.Requirements{Commands: []string{"wait"}})
 	}
 
 	queryCtx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -110,7 +110,7 @@ func TestInspectCollectsFacts(t *testing.T) {
 
 	f, err := Inspect(t.Context(), Target{
 		Redis: rdb, Conn: goredisconn.New(rdb), TTL: time.Second,
-		Prefix: "lockkeeper:", Required: rights.Locks("lockkeeper:"),
+		Prefix: "lockkeeper:", Required: acl.Locks("lockkeeper:"),
 	})
 	require.NoError(t, err)
 
@@ -179,7 +179,7 @@ func TestInspectDetectsShardingProxy(t *testing.T) {
 
 	f, err := Inspect(t.Context(), Target{
 		Redis: rdb, Conn: shardingProxy{Conn: goredisconn.New(rdb), other: other}, Topology: cli.OneServer,
-		Prefix: "lockkeeper:", Required: rights.Locks("lockkeeper:"),
+		Prefix: "lockkeeper:", Required: acl.Locks("lockkeeper:"),
 	})
 	require.NoError(t, err)
 

@@ -1,4 +1,4 @@
-package rights
+package acl
 
 import (
 	"fmt"
@@ -112,8 +112,8 @@ func (r Requirements) Rule(user string) string {
 	return Grant(user, slices.Concat(words, []string{"-@all"}, r.commandRights(), []string{"+hello", "+ping"}))
 }
 
-// Rights returns the requirements as ACL SETUSER rules.
-func (r Requirements) Rights() []string {
+// Permissions returns the requirements as ACL SETUSER rules.
+func (r Requirements) Permissions() []string {
 	return slices.Concat(patternRights("~", r.Keys), patternRights("&", r.Channels), r.commandRights())
 }
 

@@ -1,4 +1,4 @@
-package rights_test
+package acl_test
 
 import (
 	"os"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -31,15 +31,15 @@ func documented(t *testing.T, pattern string) string {
 // The packages that use these permissions test that they are necessary and sufficient.
 func TestPermissionsMatchDocumentation(t *testing.T) {
 	want := documented(t, `(?m)^ACL SETUSER locks on >password (.*)$`)
-	got := rights.Locks("lockkeeper:").Rule("locks")
+	got := acl.Locks("lockkeeper:").Rule("locks")
 	assert.Equal(t, got, "ACL SETUSER locks on >PASSWORD "+want)
 
-	commands := func(required rights.Requirements) string { return "+" + strings.Join(required.Commands, " +") }
+	commands := func(required acl.Requirements) string { return "+" + strings.Join(required.Commands, " +") }
 	want = documented(t, `(?m)^ACL SETUSER locks ~player:\* \+scan (.*)$`)
-	assert.Equal(t, commands(rights.Worker()), want)
+	assert.Equal(t, commands(acl.Worker()), want)
 
 	want = documented(t, `(?m)^ACL SETUSER locks (\+.*)$`)
-	assert.Equal(t, commands(rights.Schedule()), want)
+	assert.Equal(t, commands(acl.Schedule()), want)
 }
 
 func TestLockPatternsFollowPrefix(t *testing.T) {
@@ -49,7 +49,7 @@ func TestLockPatternsFollowPrefix(t *testing.T) {
 		"{app}:": "~{app}:* resetchannels &{app}:wake:*",
 		`a b*`:   `"~a b\\**" "~{a b\\**" resetchannels "&a b\\*wake:*"`,
 	} {
-		rule := rights.Locks(prefix).Rule("u")
+		rule := acl.Locks(prefix).Rule("u")
 		assert.Contains(t, rule, " resetkeys "+want+" -@all ", prefix)
 	}
 }
@@ -59,14 +59,14 @@ func TestServerAcceptsRule(t *testing.T) {
 	const onCluster = true
 	server := redistest.Start(t)
 	for _, prefix := range []string{"", "app:", "{app}:"} {
-		required := rights.Locks(prefix).And(rights.Follow(prefix, onCluster, nil)).And(rights.Worker("player:*"))
+		required := acl.Locks(prefix).And(acl.Follow(prefix, onCluster, nil)).And(acl.Worker("player:*"))
 		server.Do(t, strings.Fields(required.Rule("locks"))...)
 	}
 }
 
 func TestMissingFindsEachPermissionAndLeavesNoKeys(t *testing.T) {
 	server := redistest.Start(t)
-	required := rights.Locks("lockkeeper:").And(rights.Worker("player:*")).And(rights.Schedule())
+	required := acl.Locks("lockkeeper:").And(acl.Worker("player:*")).And(acl.Schedule())
 	all := strings.Fields(strings.TrimPrefix(required.Rule("locks"), "ACL SETUSER locks on >PASSWORD "))
 
 	missing, err := findMissing(t, server, required, all)
@@ -83,7 +83,7 @@ func TestMissingFindsEachPermissionAndLeavesNoKeys(t *testing.T) {
 			missing, err := findMissing(t, server, required, rest)
 
 			assert.SliceEqual(t, missing, []string{permission})
-			if !rights.Refused(err) {
+			if !acl.Refused(err) {
 				assert.NoError(t, err)
 			}
 		})
@@ -93,14 +93,14 @@ func TestMissingFindsEachPermissionAndLeavesNoKeys(t *testing.T) {
 }
 
 // findMissing creates a user with the given permissions and returns the required ones that it lacks.
-func findMissing(t *testing.T, server *redistest.Server, required rights.Requirements, have []string) ([]string, error) {
+func findMissing(t *testing.T, server *redistest.Server, required acl.Requirements, have []string) ([]string, error) {
 	t.Helper()
 	server.Do(t, "ACL", "DELUSER", "locks")
 	server.Do(t, append([]string{"ACL", "SETUSER", "locks", "on", ">pw"}, have...)...)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locks", Password: "pw", MaxRetries: -1})
 	defer rdb.Close()
 
-	lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), required, "probe")
+	lack, err := acl.Missing(t.Context(), goredisconn.New(rdb), required, "probe")
 	assert.Len(t, lack.Unsupported, 0)
 	return lack.Denied, err
 }
@@ -116,7 +116,7 @@ func TestUserNamesAreQuotedForRedisCLI(t *testing.T) {
 		"a\nb\xff":  `"a\x0ab\xff"`,
 		"a\u202eb":  `"a\xe2\x80\xaeb"`,
 	} {
-		for _, line := range []string{rights.Grant(user, []string{"+get"}), rights.Locks("").Rule(user)} {
+		for _, line := range []string{acl.Grant(user, []string{"+get"}), acl.Locks("").Rule(user)} {
 			if !strings.HasPrefix(line, "ACL SETUSER "+want+" ") {
 				t.Errorf("got %q, want the user name %s", line, want)
 			}
@@ -125,7 +125,7 @@ func TestUserNamesAreQuotedForRedisCLI(t *testing.T) {
 }
 
 func TestMissingFindsDisabledCommands(t *testing.T) {
-	required := rights.Locks("lockkeeper:").And(rights.Worker("player:*")).And(rights.Schedule())
+	required := acl.Locks("lockkeeper:").And(acl.Worker("player:*")).And(acl.Schedule())
 	rename := func(command, to string) []string { return []string{"--rename-command", command, to} }
 	for _, tt := range []struct {
 		name       string
@@ -146,7 +146,7 @@ func TestMissingFindsDisabledCommands(t *testing.T) {
 			rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
 			defer rdb.Close()
 
-			lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), required, "probe")
+			lack, err := acl.Missing(t.Context(), goredisconn.New(rdb), required, "probe")
 
 			assert.SliceEqual(t, lack.Unsupported, tt.want)
 			assert.Len(t, lack.Denied, 0)
@@ -167,16 +167,16 @@ func TestRefusedRecognizesOnlyACLErrors(t *testing.T) {
 		"READONLY You can't write":    false,
 		"WRONGPASS invalid user name": false,
 	} {
-		assert.Equal(t, rights.Refused(lockkeeper.NewReplyError(line)), want, line)
+		assert.Equal(t, acl.Refused(lockkeeper.NewReplyError(line)), want, line)
 	}
-	assert.False(t, rights.Refused(nil), "a nil error")
+	assert.False(t, acl.Refused(nil), "a nil error")
 }
 
 // A probe deletes the key that it uses.
 func TestMissingNeverProbesApplicationKey(t *testing.T) {
 	server := redistest.Start(t)
 	server.Do(t, "RPUSH", "log", "1", "2", "3")
-	required := rights.Locks("lockkeeper:").And(rights.Worker("log"))
+	required := acl.Locks("lockkeeper:").And(acl.Worker("log"))
 
 	missing, _ := findMissing(t, server, required, []string{"~log", "&*", "+@all"})
 
