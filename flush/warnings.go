@@ -11,7 +11,7 @@ import (
 )
 
 // warnOfSettings logs the mapping settings that are probably unintended. Correct jobs can have most of them too, so a
-// program that hasn't asked for a log hears only of overwritten counters, which destroy the stored totals.
+// program that hasn't asked for a log is warned only of overwritten counters, which destroy the stored totals.
 func (e *Engine) warnOfSettings() {
 	earlier := make(columnWriters)
 	for i, r := range e.job.Routes {

@@ -340,12 +340,12 @@ const standbyMost = 8 * time.Second
 // LastingVacancy returns why no process will have the lock until an operator acts, or nil. The caller has seen no
 // active process for vacantFor. A standby needs the TTL of the lock to replace a dead process.
 func (p Progress) LastingVacancy(vacantFor, ttl time.Duration) *Obstacle {
-	patience := ttl
+	timeout := ttl
 	if p.HasReady {
-		patience += standbyMost
+		timeout += standbyMost
 	}
 
-	if vacantFor > patience || len(p.Roles) == 0 {
+	if vacantFor > timeout || len(p.Roles) == 0 {
 		return cmp.Or(p.Find(ForeignLock), p.Vacancy())
 	}
 

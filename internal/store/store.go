@@ -97,12 +97,12 @@ func Open(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
 // or MariaDB whatever the URL says. An SQLite file is created if it is missing. Open takes 15 seconds
 // at most, unless the URL allows more. The caller closes the database.
 func (d Database) Open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
-	patience := firstConnect
+	timeout := firstConnect
 	if d.server != nil {
-		patience = max(patience, d.server.connectTime)
+		timeout = max(timeout, d.server.connectTime)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	db, kind, err := d.open(ctx)

@@ -37,7 +37,7 @@ func (r *takeRun) runApplication(ctx context.Context) error {
 
 // alterTable adds a column and drops it again, and returns how many statements have succeeded.
 func (r *takeRun) alterTable(ctx context.Context) (count int, err error) {
-	db, err := database.OpenPatient(r.db.URL)
+	db, err := database.OpenForApplication(r.db.URL)
 	if err != nil {
 		return 0, err
 	}

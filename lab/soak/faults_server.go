@@ -249,22 +249,22 @@ func (n *nemesis) limitConnections() action {
 	}
 
 	a := n.onSettings("no more connections", fmt.Sprintf("%s, those of worker %d cut", lasts(d), s.Index+1), func(ctx context.Context) bool {
-		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
 
 		conn := adminConn(n.server.Addr())
 		defer conn.Close()
 
-		if _, err := conn.Do(patient, connections.harm[0]...); err != nil {
+		if _, err := conn.Do(detached, connections.harm[0]...); err != nil {
 			return false
 		}
 
 		s.Redis.ResetConnections()
 		pause(ctx, d)
-		_, err := conn.Do(patient, connections.undo[0]...)
-		for patient.Err() == nil && err != nil {
-			pause(patient, 10*time.Millisecond)
-			_, err = conn.Do(patient, connections.undo[0]...)
+		_, err := conn.Do(detached, connections.undo[0]...)
+		for detached.Err() == nil && err != nil {
+			pause(detached, 10*time.Millisecond)
+			_, err = conn.Do(detached, connections.undo[0]...)
 		}
 
 		if err != nil {

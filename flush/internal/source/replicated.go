@@ -75,7 +75,7 @@ func (r *Redis) evalAllThenWait(
 func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	return r.replicas.Load().CanTellServersApart(ctx, r.job.OwnKey)
+	return r.replicas.Load().CanIdentifyServer(ctx, r.job.OwnKey)
 }
 
 // handleWaitError returns the error from waiting for replicas. If waiting is unavailable, for example because

@@ -51,10 +51,10 @@ func (u *Unconfirmed) Waited(now Instant) time.Duration {
 }
 
 // IsOutage reports whether calls are currently waiting because of the replicas. Under overload, each grant waits only
-// briefly for them, so it is enough that these waits add up to patience. A grant released more than recent ago is no
+// briefly for them, so it is enough that these waits add up to timeout. A grant released more than recent ago is no
 // evidence of a current outage.
-func (u *Unconfirmed) IsOutage(now Instant, patience, recent time.Duration) bool {
-	blamesReplicas := u.hasLack || u.Waited(now) >= patience
+func (u *Unconfirmed) IsOutage(now Instant, timeout, recent time.Duration) bool {
+	blamesReplicas := u.hasLack || u.Waited(now) >= timeout
 	isRecent := u.open > 0 || now.Sub(u.changed) < recent
 	return blamesReplicas && isRecent
 }

@@ -20,9 +20,9 @@ var serverWrapper = script.Text(luaFiles, "server")
 // WithServerID wraps s so that its reply identifies the primary. Pass the replies to AwaitAll.
 func WithServerID(s *script.Script) *script.Script { return s.Inside(serverWrapper) }
 
-// CanTellServersApart reports whether AwaitAll works for the server of key. It doesn't if scripts can't call INFO, because
+// CanIdentifyServer reports whether AwaitAll works for the server of key. It doesn't if scripts can't call INFO, because
 // a separate INFO can't identify the server that ran a script.
-func (r *Replicas) CanTellServersApart(ctx context.Context, key string) bool {
+func (r *Replicas) CanIdentifyServer(ctx context.Context, key string) bool {
 	plan, err := r.planFor(ctx, key)
 	return err == nil && !plan.plainInfo
 }
@@ -48,16 +48,16 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 	}
 
 	servers := slices.Collect(maps.Keys(keyByServer))
-	failures, doubts := make([]error, len(servers)), make([]error, len(servers))
+	failures, unconfirmed := make([]error, len(servers)), make([]error, len(servers))
 	var waits sync.WaitGroup
 	for i, id := range servers {
 		waits.Go(func() {
 			_, err := r.run(ctx, touch, []string{keyByServer[id]}, nil, Need{replID: id})
 			switch {
 			case errors.Is(err, ErrCantWait):
-				doubts[i] = err
+				unconfirmed[i] = err
 			case err == nil && id == "":
-				doubts[i] = errUnnamedServer
+				unconfirmed[i] = errUnnamedServer
 			default:
 				failures[i] = err
 			}
@@ -65,7 +65,7 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 	}
 	waits.Wait()
 
-	return inner, cmp.Or(cmp.Or(failures...), cmp.Or(doubts...))
+	return inner, cmp.Or(cmp.Or(failures...), cmp.Or(unconfirmed...))
 }
 
 var errUnnamedServer = fmt.Errorf("%w: a server does not expose its replication ID to scripts", ErrCantWait)

@@ -159,18 +159,18 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 
 	links := slices.DeleteFunc(slices.Clone(s.links), func(l *sentinelLink) bool { return time.Since(l.failed) < skipFailedFor })
 	answers, began := make([]sentinelResult, len(links)), time.Now()
-	hurry := sync.OnceValue(func() *time.Timer { return time.AfterFunc(stragglerWait+time.Since(began), cancel) })
+	stragglerTimer := sync.OnceValue(func() *time.Timer { return time.AfterFunc(stragglerWait+time.Since(began), cancel) })
 	var asking sync.WaitGroup
 	for i, l := range links {
 		asking.Go(func() {
 			if answers[i] = l.query(ctx); answers[i].err == nil {
-				hurry()
+				stragglerTimer()
 			}
 		})
 	}
 	asking.Wait()
 
-	hurry().Stop()
+	stragglerTimer().Stop()
 	var refusal error
 	for i, a := range answers {
 		switch {

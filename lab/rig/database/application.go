@@ -36,7 +36,7 @@ var conflictCodes = []string{"5", "40P01", "55P03", "1205", "1213"}
 
 // Run runs the application until ctx ends. It counts each committed transaction with count, which may be nil.
 func (a Application) Run(ctx context.Context, d *Database, count func()) (Experience, error) {
-	db, err := OpenPatient(d.URL)
+	db, err := OpenForApplication(d.URL)
 	if err != nil {
 		return Experience{}, err
 	}
@@ -96,8 +96,8 @@ func (a Application) runTransaction(ctx context.Context, db *sql.DB, session int
 	return tx.Commit()
 }
 
-// OpenPatient is Open for an application, which waits for a lock as long as the databases do by default.
-func OpenPatient(url string) (*sql.DB, error) {
+// OpenForApplication is Open for an application, which waits for a lock as long as the databases do by default.
+func OpenForApplication(url string) (*sql.DB, error) {
 	d, err := store.Parse(url)
 	if err != nil {
 		return nil, err

@@ -173,19 +173,19 @@ func quoted(word string) string {
 
 // How locks degrade without an optional permission. All other permissions are mandatory.
 const (
-	NobodyWoken = "waiters poll for the lock instead of being notified"
-	DeadServed  = "a dead waiter is handed the lock once, which blocks it for a few seconds"
-	NoMigration = "a lease can be lost while its hash slot is migrating"
-	NoList      = "locks can't be listed"
+	NoNotifications   = "waiters poll for the lock instead of being notified"
+	NoDeadWaiterCheck = "a dead waiter is handed the lock once, which blocks it for a few seconds"
+	NoMigration       = "a lease can be lost while its hash slot is migrating"
+	NoList            = "locks can't be listed"
 )
 
 // Without describes the effect of lacking an optional permission. It returns "" for a mandatory one.
 func Without(permission string) string {
 	switch {
 	case permission == "+publish", permission == "+subscribe", strings.HasPrefix(permission, "&"):
-		return NobodyWoken
+		return NoNotifications
 	case permission == "+pubsub|numsub", permission == "+info":
-		return DeadServed
+		return NoDeadWaiterCheck
 	case permission == "+asking":
 		return NoMigration
 	case permission == "+scan":

@@ -111,13 +111,13 @@ type step struct {
 }
 
 func (b *bench) steps() []step {
-	crowd := count(b.o.Goroutines, "goroutine", "goroutines")
+	goroutines := count(b.o.Goroutines, "goroutine", "goroutines")
 	steps := []step{
 		{rowRoundTrip, 2, b.roundTrip},
 		{rowFreeLock + ", 1 goroutine", 2, b.freeLock},
-		{rowFreeLock + ", " + crowd, 3, b.freeLocks},
+		{rowFreeLock + ", " + goroutines, 3, b.freeLocks},
 		{rowHandOff + ", " + strconv.Itoa(handOffClients) + " clients", 3, b.handOff},
-		{rowHandOff + " in one process, " + crowd, 2, b.handOffInProcess},
+		{rowHandOff + " in one process, " + goroutines, 2, b.handOffInProcess},
 		{rowRenewals, 4, b.renewals},
 	}
 	if b.o.Goroutines == 1 { // the concurrent steps would add nothing
@@ -220,8 +220,8 @@ func (b *bench) prepare(ctx context.Context) error {
 			return err
 		}
 
-		b.noteMissing(missing, acl.NobodyWoken)
-		b.noteMissing(missing, acl.DeadServed)
+		b.noteMissing(missing, acl.NoNotifications)
+		b.noteMissing(missing, acl.NoDeadWaiterCheck)
 		b.inspectServer(requestCtx, clients[0].Server)
 		b.announce()
 		return nil
@@ -270,14 +270,14 @@ func (b *bench) announce() {
 		return
 	}
 
-	besides := ""
+	handOffNote := ""
 	if b.o.Goroutines < handOffClients {
-		besides = fmt.Sprintf(" (%d for the handoff between clients)", handOffClients)
+		handOffNote = fmt.Sprintf(" (%d for the handoff between clients)", handOffClients)
 	}
 
 	b.o.Announce(fmt.Sprintf("running for about %.0f s on Redis at %s, with up to %s at a time%s and up to %s. This "+
 		"can saturate one Redis core for a fifth of the run. Test keys (%s) are deleted afterward.",
-		b.o.Duration.Seconds(), b.o.Address, count(b.o.Goroutines, "request", "requests"), besides,
+		b.o.Duration.Seconds(), b.o.Address, count(b.o.Goroutines, "request", "requests"), handOffNote,
 		count(b.o.Leases, "lock", "locks"), b.out.KeyPattern))
 }
 

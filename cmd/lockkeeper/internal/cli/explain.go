@@ -53,8 +53,8 @@ type bareReplyError struct{ reply *lockkeeper.ReplyError }
 func (e bareReplyError) Error() string { return strings.TrimSuffix(e.reply.Message, ".") }
 func (e bareReplyError) Unwrap() error { return e.reply }
 
-// NoAnswer returns the error for a request that still has no response after the given time.
-func (s *Server) NoAnswer(after time.Duration) error {
+// TimeoutError returns the error for a request that still has no response after the given time.
+func (s *Server) TimeoutError(after time.Duration) error {
 	if advice := s.diagnose(context.DeadlineExceeded); advice != "" {
 		return Unavailable(fmt.Errorf("no answer from Redis at %s; %s", s.Address, advice))
 	}

@@ -38,8 +38,8 @@ var unreadable = []mistake{
 
 // syntaxErrors maps the parser's messages to clearer ones.
 var syntaxErrors = []struct {
-	says, message string
-	atContext     bool // report the position where the enclosing construct begins
+	match, message string
+	atContext      bool // report the position where the enclosing construct begins
 }{
 	{"unknown escape character", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
 	{"hex", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
@@ -116,7 +116,7 @@ func (r *reader) syntax(err error, strict *transcript) {
 
 	message := e.Message
 	for _, known := range syntaxErrors {
-		if strings.Contains(e.Message, known.says) {
+		if strings.Contains(e.Message, known.match) {
 			message = known.message
 			if known.atContext {
 				place = context

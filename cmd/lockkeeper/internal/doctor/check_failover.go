@@ -16,12 +16,12 @@ import (
 )
 
 // tryWait checks the permission for WAIT, if it is required. WAIT can't be tested from a script.
-func (p *Target) tryWait(ctx context.Context, f *Facts) error {
-	if !slices.Contains(p.Required.Commands, "wait") {
+func (t *Target) tryWait(ctx context.Context, f *Facts) error {
+	if !slices.Contains(t.Required.Commands, "wait") {
 		return nil
 	}
 
-	err := p.Redis.Do(ctx, "WAIT", 0, 1).Err()
+	err := t.Redis.Do(ctx, "WAIT", 0, 1).Err()
 	f.LacksWait = err != nil && script.Denied(err.Error())
 	return err
 }

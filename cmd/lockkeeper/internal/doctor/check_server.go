@@ -139,7 +139,7 @@ type impact struct {
 
 // groupByImpact groups missing permissions by their effect, most severe first.
 func (f *Facts) groupByImpact(missing []string) (list []impact) {
-	for _, without := range []string{"", acl.NoMigration, acl.NobodyWoken, acl.DeadServed, acl.NoList} {
+	for _, without := range []string{"", acl.NoMigration, acl.NoNotifications, acl.NoDeadWaiterCheck, acl.NoList} {
 		l := impact{level: Serious}
 		if without != "" {
 			l.level, l.why = Warning, "locks work, but "+without

@@ -13,13 +13,13 @@ import (
 )
 
 // waitAsWorker tests waiting for replicas, using the worker's own code.
-func (p *Target) waitAsWorker(ctx context.Context, f *Facts) error {
-	if !p.Takes {
+func (t *Target) waitAsWorker(ctx context.Context, f *Facts) error {
+	if !t.Takes {
 		return nil
 	}
 
-	waitsFor, err := replication.CheckReplicas(ctx, p.Conn, p.Prefix+trialName(), p.Topology == cli.Sentinel)
-	if err == nil && waitsFor < len(f.Replicas) && p.Topology != cli.Cluster { // on a cluster, the key may be on another node
+	waitsFor, err := replication.CheckReplicas(ctx, t.Conn, t.Prefix+trialName(), t.Topology == cli.Sentinel)
+	if err == nil && waitsFor < len(f.Replicas) && t.Topology != cli.Cluster { // on a cluster, the key may be on another node
 		err = fmt.Errorf("%w: it considers only %d of the %d replicas alive", replication.ErrCantWait, waitsFor, len(f.Replicas))
 	}
 

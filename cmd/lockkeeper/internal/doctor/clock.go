@@ -9,10 +9,10 @@ import (
 )
 
 // latency measures the round-trip time of scripts and pings, and the server's clock offset.
-func (p *Target) latency(ctx context.Context, f *Facts) error {
+func (t *Target) latency(ctx context.Context, f *Facts) error {
 	var took []time.Duration
 	f.Clock, took = measureClock(ctx, 50, func(ctx context.Context) (time.Time, error) {
-		reply, err := p.Node.Eval(ctx, "return redis.call('TIME')", p.scriptKeys, nil)
+		reply, err := t.Node.Eval(ctx, "return redis.call('TIME')", t.scriptKeys, nil)
 		if err != nil {
 			return time.Time{}, err
 		}
@@ -20,18 +20,18 @@ func (p *Target) latency(ctx context.Context, f *Facts) error {
 		return readTime(reply)
 	})
 	if len(took) > 0 {
-		f.Latency = Latency{N: len(took), Median: median(took), Max: slices.Max(took), Ping: p.ping(ctx)}
+		f.Latency = Latency{N: len(took), Median: median(took), Max: slices.Max(took), Ping: t.ping(ctx)}
 	}
 
 	return nil
 }
 
 // ping returns the median round-trip time of PING, or 0 on error.
-func (p *Target) ping(ctx context.Context) time.Duration {
+func (t *Target) ping(ctx context.Context) time.Duration {
 	var took []time.Duration
 	for begun := time.Now(); len(took) < 20 && time.Since(begun) < maxSampleTime/2; {
 		sent := time.Now()
-		if err := p.Redis.Ping(ctx).Err(); err != nil {
+		if err := t.Redis.Ping(ctx).Err(); err != nil {
 			return 0
 		}
 

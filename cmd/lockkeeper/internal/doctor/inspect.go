@@ -60,26 +60,26 @@ var settings = []string{
 
 // Inspect collects a server's facts without modifying its data. It returns the Conn's error if the server is
 // unresponsive or rejects all requests.
-func Inspect(ctx context.Context, p Target) (*Facts, error) {
-	if p.Server == nil {
-		p.Server = p.Redis.Options()
+func Inspect(ctx context.Context, t Target) (*Facts, error) {
+	if t.Server == nil {
+		t.Server = t.Redis.Options()
 	}
 
-	if p.Node == nil {
-		p.Node = p.Conn
+	if t.Node == nil {
+		t.Node = t.Conn
 	}
 
-	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Required: p.Required, Flush: p.Flush, Takes: p.Takes}
-	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(p.Server.Username, "default"), p.Locks, p.TTLGiven, p.HasFile
-	if err := p.withTimeout(ctx, func(ctx context.Context) (err error) {
-		p.scriptKeys, err = p.findScriptKeys(ctx, p.Node)
+	f := &Facts{Address: t.Address, Server: t.Server.Addr, Topology: t.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: t.TTL, Required: t.Required, Flush: t.Flush, Takes: t.Takes}
+	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(t.Server.Username, "default"), t.Locks, t.TTLGiven, t.HasFile
+	if err := t.withTimeout(ctx, func(ctx context.Context) (err error) {
+		t.scriptKeys, err = t.findScriptKeys(ctx, t.Node)
 		return err
 	}); isFatal(err) {
 		return nil, err
 	}
 
-	_ = p.withTimeout(ctx, func(ctx context.Context) error { // on error, f.Info stays nil
-		text, err := p.Redis.Info(ctx).Result()
+	_ = t.withTimeout(ctx, func(ctx context.Context) error { // on error, f.Info stays nil
+		text, err := t.Redis.Info(ctx).Result()
 		if err == nil {
 			f.Info = ParseInfo(text)
 		}
@@ -94,10 +94,10 @@ func Inspect(ctx context.Context, p Target) (*Facts, error) {
 	defer cancel()
 
 	for _, collect := range []func(context.Context, *Facts) error{
-		p.network, p.config, p.cluster, p.latency, p.slowest, p.permissions, p.tryAsking, p.channelACLs, p.tryWait, p.keys, p.replicas,
-		p.findShards, p.hiddenInfo, p.waitAsWorker,
+		t.network, t.config, t.cluster, t.latency, t.slowest, t.permissions, t.tryAsking, t.channelACLs, t.tryWait, t.keys, t.replicas,
+		t.findShards, t.hiddenInfo, t.waitAsWorker,
 	} {
-		_ = p.withTimeout(inspectCtx, func(ctx context.Context) error { return collect(ctx, f) })
+		_ = t.withTimeout(inspectCtx, func(ctx context.Context) error { return collect(ctx, f) })
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -108,12 +108,12 @@ func Inspect(ctx context.Context, p Target) (*Facts, error) {
 
 // findScriptKeys returns the keys that a script must declare even if it uses none. Proxies and ElastiCache Serverless
 // require one. It tries without a key first, because a cluster node or an ACL may reject the key.
-func (p *Target) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys []string, err error) {
+func (t *Target) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys []string, err error) {
 	if _, err = conn.Eval(ctx, "return 1", nil, nil); err == nil {
 		return nil, nil
 	}
 
-	keys = []string{p.Prefix + "doctor"}
+	keys = []string{t.Prefix + "doctor"}
 	if _, withKey := conn.Eval(ctx, "return 1", keys, nil); withKey != nil {
 		return nil, err
 	}
@@ -122,23 +122,23 @@ func (p *Target) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys
 }
 
 // findShards detects a proxy that shards keys across several servers.
-func (p *Target) findShards(ctx context.Context, f *Facts) error {
-	if p.Topology != cli.OneServer {
+func (t *Target) findShards(ctx context.Context, f *Facts) error {
+	if t.Topology != cli.OneServer {
 		return nil
 	}
 
-	spread, err := script.FindSpread(ctx, p.Conn, p.Prefix)
+	spread, err := script.FindSpread(ctx, t.Conn, t.Prefix)
 	f.IsSharded = spread == script.OnSeveralServers
 	return err
 }
 
 // hiddenInfo reads INFO from a script, as a flush worker does, and records what the worker couldn't detect.
-func (p *Target) hiddenInfo(ctx context.Context, f *Facts) error {
-	if !p.Flush {
+func (t *Target) hiddenInfo(ctx context.Context, f *Facts) error {
+	if !t.Flush {
 		return nil
 	}
 
-	reply, err := p.Node.Eval(ctx, infoScript, p.scriptKeys, flushstate.ServerSections)
+	reply, err := t.Node.Eval(ctx, infoScript, t.scriptKeys, flushstate.ServerSections)
 	if text, isText := reply.(string); isText {
 		f.Unseen = flushstate.ParseServer(text, time.Now().UnixMicro()).Unseen()
 	}
@@ -147,7 +147,7 @@ func (p *Target) hiddenInfo(ctx context.Context, f *Facts) error {
 }
 
 // withTimeout calls request with a context that expires after requestTimeout.
-func (p *Target) withTimeout(ctx context.Context, request func(context.Context) error) error {
+func (t *Target) withTimeout(ctx context.Context, request func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -165,8 +165,8 @@ func isFatal(err error) bool {
 		script.NeedsLogin(reply.Message) || script.HasTooManyClients(reply.Message)
 }
 
-func (p *Target) network(ctx context.Context, f *Facts) error {
-	o := p.Server
+func (t *Target) network(ctx context.Context, f *Facts) error {
+	o := t.Server
 	f.Network = Network{Local: o.Network == "unix", TLS: o.TLSConfig != nil, NoPassword: o.Password == "" && o.CredentialsProvider == nil}
 	f.Network.SkipsVerify = o.TLSConfig != nil && o.TLSConfig.InsecureSkipVerify
 	host, _, err := net.SplitHostPort(o.Addr)
@@ -195,8 +195,8 @@ func isPublic(ip net.IP) bool {
 
 // config reads the settings. Before Redis 7, CONFIG GET takes only one name. None of the settings is a
 // password.
-func (p *Target) config(ctx context.Context, f *Facts) error {
-	pipe := p.Redis.Pipeline()
+func (t *Target) config(ctx context.Context, f *Facts) error {
+	pipe := t.Redis.Pipeline()
 	for _, name := range settings {
 		pipe.ConfigGet(ctx, name)
 	}
@@ -214,24 +214,24 @@ func (p *Target) config(ctx context.Context, f *Facts) error {
 	}
 
 	// CONFIG SET without arguments is harmless. If the command exists, it fails with an arity or permission error.
-	set := p.Redis.Do(ctx, "CONFIG", "SET").Err()
+	set := t.Redis.Do(ctx, "CONFIG", "SET").Err()
 	f.Managed = set != nil && !script.Denied(set.Error()) && !strings.Contains(set.Error(), "wrong number of arguments")
 	return err
 }
 
-func (p *Target) cluster(ctx context.Context, f *Facts) error {
+func (t *Target) cluster(ctx context.Context, f *Facts) error {
 	if f.Info["cluster_enabled"] != "1" {
 		return nil
 	}
 
-	text, err := p.Redis.ClusterInfo(ctx).Result()
+	text, err := t.Redis.ClusterInfo(ctx).Result()
 	f.Cluster = ParseInfo(text)
 	return err
 }
 
 // slowest finds the slowest command of the last 24 hours, as far as the slow log covers them.
-func (p *Target) slowest(ctx context.Context, f *Facts) error {
-	entries, err := p.Redis.SlowLogGet(ctx, 128).Result()
+func (t *Target) slowest(ctx context.Context, f *Facts) error {
+	entries, err := t.Redis.SlowLogGet(ctx, 128).Result()
 	now := time.Now().Add(f.Clock.Ahead)
 	for _, entry := range entries {
 		ago := max(0, now.Sub(entry.Time)).Truncate(time.Second)
@@ -245,20 +245,20 @@ func (p *Target) slowest(ctx context.Context, f *Facts) error {
 
 // permissions finds missing permissions and commands. They stay unknown if the server is unresponsive or returns a
 // transient error.
-func (p *Target) permissions(ctx context.Context, f *Facts) error {
-	lack, err := acl.Missing(ctx, p.Conn, p.Required, trialName())
+func (t *Target) permissions(ctx context.Context, f *Facts) error {
+	lack, err := acl.Missing(ctx, t.Conn, t.Required, trialName())
 	var reply *lockkeeper.ReplyError
 	f.Permissions = Permissions{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Denied, Unsupported: lack.Unsupported, Err: err}
 	return err
 }
 
 // tryAsking checks the permission for ASKING, which a cluster client sends by itself to follow a slot migration.
-func (p *Target) tryAsking(ctx context.Context, f *Facts) error {
-	if !slices.Contains(p.Required.Commands, "asking") {
+func (t *Target) tryAsking(ctx context.Context, f *Facts) error {
+	if !slices.Contains(t.Required.Commands, "asking") {
 		return nil
 	}
 
-	err := p.Redis.Do(ctx, "ASKING").Err()
+	err := t.Redis.Do(ctx, "ASKING").Err()
 	if err != nil && script.Denied(err.Error()) {
 		f.Permissions.Missing = append(f.Permissions.Missing, "+asking")
 	}
@@ -272,19 +272,19 @@ func trialName() string { return "doctor:" + strings.ToLower(rand.Text()[:10]) }
 // channelACLs detects whether the server supports channel permissions, which Redis 6.2 added. If INFO doesn't give the
 // version, it tries HELLO without arguments, which was added in the same release:
 // https://redis.io/docs/latest/commands/hello/
-func (p *Target) channelACLs(ctx context.Context, f *Facts) error {
+func (t *Target) channelACLs(ctx context.Context, f *Facts) error {
 	if f.Info["redis_version"] != "" {
 		f.NoChannelACLs = strings.HasPrefix(f.Info["redis_version"], "6.0.")
 		return nil
 	}
 
-	err := p.Redis.Do(ctx, "HELLO").Err()
+	err := t.Redis.Do(ctx, "HELLO").Err()
 	f.NoChannelACLs = err != nil && strings.Contains(err.Error(), "wrong number of arguments")
 	return err
 }
 
 // replicas lists the replicas and measures their clocks, using the primary's credentials.
-func (p *Target) replicas(ctx context.Context, f *Facts) error {
+func (t *Target) replicas(ctx context.Context, f *Facts) error {
 	f.Replicas = f.Info.replicas()
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
@@ -295,7 +295,7 @@ func (p *Target) replicas(ctx context.Context, f *Facts) error {
 	for i := range f.Replicas[:min(len(f.Replicas), 8)] {
 		r := &f.Replicas[i]
 		wg.Go(func() {
-			o := *p.Server
+			o := *t.Server
 			o.Addr, o.Dialer, o.PoolSize, o.MinIdleConns = r.Address, nil, 1, 0
 			rdb := redis.NewClient(&o)
 			defer rdb.Close()
@@ -307,17 +307,17 @@ func (p *Target) replicas(ctx context.Context, f *Facts) error {
 	return nil
 }
 
-// inspectAll inspects every primary and queries the Sentinels. p holds the settings common to all servers.
-func inspectAll(ctx context.Context, s *cli.Server, p Target) ([]*Facts, error) {
-	p.Address, p.Topology = s.Address, s.Topology()
-	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
-		p.Required = p.Required.And(acl.Requirements{Commands: []string{"wait"}})
+// inspectAll inspects every primary and queries the Sentinels. t holds the settings common to all servers.
+func inspectAll(ctx context.Context, s *cli.Server, t Target) ([]*Facts, error) {
+	t.Address, t.Topology = s.Address, s.Topology()
+	if t.Topology == cli.Sentinel || t.Locks.Replicas > 0 {
+		t.Required = t.Required.And(acl.Requirements{Commands: []string{"wait"}})
 	}
 
 	queryCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	if _, err := p.findScriptKeys(queryCtx, s.Conn); isFatal(err) || (err != nil && s.CheckURL() != nil) {
+	if _, err := t.findScriptKeys(queryCtx, s.Conn); isFatal(err) || (err != nil && s.CheckURL() != nil) {
 		return nil, err
 	}
 
@@ -332,10 +332,10 @@ func inspectAll(ctx context.Context, s *cli.Server, p Target) ([]*Facts, error) 
 	semaphore := make(chan struct{}, 8) // limits concurrent inspections
 	var wg sync.WaitGroup
 	for i, node := range nodes {
-		one := p
+		one := t
 		one.Redis, one.Server = node, s.Options()
 		switch {
-		case p.Topology == cli.Cluster:
+		case t.Topology == cli.Cluster:
 			one.Server.Addr = node.Options().Addr
 			one.Node = goredisconn.New(node)
 		case len(views) > 0:
@@ -356,7 +356,7 @@ func inspectAll(ctx context.Context, s *cli.Server, p Target) ([]*Facts, error) 
 			return nil, errs[i]
 		}
 
-		facts.Sentinels, facts.Primary, facts.Advice = views, primary, s.Conn.TimeoutAdvice(p.TTL)
+		facts.Sentinels, facts.Primary, facts.Advice = views, primary, s.Conn.TimeoutAdvice(t.TTL)
 		facts.SentinelUser = s.SentinelUser()
 	}
 

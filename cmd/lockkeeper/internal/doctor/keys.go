@@ -35,19 +35,19 @@ func (s *keyScan) batches(all []string) iter.Seq[[]string] {
 
 // keys scans the server for up to maxScanTime and inspects Lockkeeper's keys. It uses small pages to avoid blocking
 // other clients.
-func (p *Target) keys(ctx context.Context, f *Facts) error {
-	w := &keyScan{prefix: p.Prefix, now: time.Now().Add(f.Clock.Ahead), found: &f.Keys, cluster: f.Info["cluster_enabled"] == "1"}
+func (t *Target) keys(ctx context.Context, f *Facts) error {
+	w := &keyScan{prefix: t.Prefix, now: time.Now().Add(f.Clock.Ahead), found: &f.Keys, cluster: f.Info["cluster_enabled"] == "1"}
 	f.Keys.Total = f.Info.keys()
 	begun := time.Now()
 	for cursor := uint64(0); ; {
 		const page = 500 // SCAN's COUNT
-		keys, next, err := p.Redis.Scan(ctx, cursor, "*"+script.EscapeGlob(p.Prefix)+"*", page).Result()
+		keys, next, err := t.Redis.Scan(ctx, cursor, "*"+script.EscapeGlob(t.Prefix)+"*", page).Result()
 		if err != nil {
 			return err
 		}
 
 		f.Keys.Seen += page
-		if err := w.inspect(ctx, p.Node, keys); err != nil {
+		if err := w.inspect(ctx, t.Node, keys); err != nil {
 			return err
 		}
 
@@ -58,7 +58,7 @@ func (p *Target) keys(ctx context.Context, f *Facts) error {
 
 	f.Keys.Known = true
 	f.Keys.Seen = min(f.Keys.Seen, f.Keys.Total)
-	return w.checkJobs(ctx, p.Node)
+	return w.checkJobs(ctx, t.Node)
 }
 
 // inspect reads the type, value and TTL of the keys that belong to Lockkeeper. It skips canary keys, because there is

@@ -350,9 +350,9 @@ func entryPlanLines(t *flush.TablePlan) (lines []string) {
 		lines = append(lines, "  the counts exclude entries over the --keys limit")
 	}
 
-	add := func(n int, fate string) {
+	add := func(n int, outcome string) {
 		if n > 0 {
-			lines = append(lines, "  "+countEntries(n)+" "+fate)
+			lines = append(lines, "  "+countEntries(n)+" "+outcome)
 		}
 	}
 	add(t.Take, "would be removed from Redis")

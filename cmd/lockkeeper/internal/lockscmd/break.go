@@ -69,7 +69,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 
 	done, err := breakHolds(ctx, c.Locks, name, fence)
 	var refusal *operate.Refusal
-	var unsure *operate.UnknownOutcomeError
+	var unknown *operate.UnknownOutcomeError
 	switch {
 	case err == nil:
 		return c.Printf("%s\n", done)
@@ -77,8 +77,8 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 		return c.explainRefusal(ctx, refusal, fence, all)
 	case errors.As(err, new(*operate.UnconfirmedError)):
 		return err
-	case errors.As(err, &unsure):
-		return fmt.Errorf("%w; the lock may have been broken anyway; check with %s", c.explain(ctx, unsure.Err), c.lockCommand("show", name))
+	case errors.As(err, &unknown):
+		return fmt.Errorf("%w; the lock may have been broken anyway; check with %s", c.explain(ctx, unknown.Err), c.lockCommand("show", name))
 	}
 
 	return c.explain(ctx, err)

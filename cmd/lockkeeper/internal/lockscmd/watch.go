@@ -140,7 +140,7 @@ func (w *lockWatch) poll(ctx context.Context) error {
 			continue
 		}
 
-		if err := w.handlePoll(nil, cmp.Or(w.outageErr, w.Server.NoAnswer(slowRequestThreshold))); err != nil {
+		if err := w.handlePoll(nil, cmp.Or(w.outageErr, w.Server.TimeoutError(slowRequestThreshold))); err != nil {
 			w.Server.Close()
 			<-answered
 			return err

@@ -183,12 +183,12 @@ func (r *lockedRun) checkDeadlock(q *lockkeeper.Queue) error {
 			continue
 		}
 
-		outlook := "waiting for it would deadlock"
+		risk := "waiting for it would deadlock"
 		if r.isSharer() && monitor.IsSharer(hold.Holder) {
-			outlook = "can't accept another holder right now, so waiting could deadlock"
+			risk = "can't accept another holder right now, so waiting could deadlock"
 		}
 
-		return cli.Usagef("%q is already held by an outer lockkeeper command, and %s; remove the nested lockkeeper run", r.name, outlook)
+		return cli.Usagef("%q is already held by an outer lockkeeper command, and %s; remove the nested lockkeeper run", r.name, risk)
 	}
 
 	return nil
