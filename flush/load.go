@@ -250,7 +250,7 @@ func (e *Engine) checkWorkers(ctx context.Context) error {
 
 // ErrOtherMappings indicates that a worker has different mappings, so [Engine.Load] could end the halt without
 // loading all of that worker's keys.
-var ErrOtherMappings = errors.New("flush: a worker has other mappings than the load")
+var ErrOtherMappings = errors.New("flush: a worker's mappings differ from those being loaded")
 
 // ErrLoadCutShort indicates that [Engine.Load] was interrupted and must be repeated. Either Redis lost data again,
 // another load or [Engine.AcceptEmpty] superseded it, or it stalled for so long that the workers resumed.

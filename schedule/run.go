@@ -114,7 +114,7 @@ func (o Outcome) isFailure() bool { return o == Failed || o == TimedOut }
 
 // ErrNotRepeated indicates that an interrupted run won't be rerun. The error passed to Job.Ended matches it
 // for another scheduler's lost run, and for a leader's interrupted run that no successor will rerun.
-var ErrNotRepeated = errors.New("schedule: no process repeats the run")
+var ErrNotRepeated = errors.New("schedule: the run will not be repeated")
 
 // A notRepeatedError matches ErrNotRepeated, and has the text of its cause.
 type notRepeatedError struct{ error }

@@ -18,7 +18,7 @@ var (
 
 	// ErrUnstoppable is returned by Scheduler.Stop when the run's scheduler uses a version of Lockkeeper that
 	// does not support stop requests.
-	ErrUnstoppable = errors.New("schedule: the process of the run is too old to hear a request to stop")
+	ErrUnstoppable = errors.New("schedule: the run's scheduler is an older version that doesn't support stop requests")
 )
 
 // A Stop is a request to stop a run. See [Scheduler.Stop].

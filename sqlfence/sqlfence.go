@@ -20,7 +20,7 @@ import (
 var ErrFenced = errors.New("sqlfence: fenced: a newer claim is in the database")
 
 // ErrNoTable is returned if the table lockkeeper_fence does not exist; see Migrate.
-var ErrNoTable = errors.New("the table lockkeeper_fence is not there: is the database migrated?")
+var ErrNoTable = errors.New("the table lockkeeper_fence is missing: is the database migrated?")
 
 // A FencedError describes a rejected holder and the database's current claim. It matches [ErrFenced].
 type FencedError struct {

@@ -199,5 +199,5 @@ func (c endedContext) Err() error {
 		return nil
 	}
 
-	return errors.New("the Sentinel does not answer")
+	return errors.New("the Sentinel is not responding")
 }

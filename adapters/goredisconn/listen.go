@@ -62,7 +62,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		case <-ctx.Done():
 			return failure(ctx, ctx.Err())
 		case <-silence.C:
-			return fmt.Errorf("goredisconn: subscription to %s: silent for %s", channel, timeout)
+			return fmt.Errorf("goredisconn: subscription to %s: no response for %s", channel, timeout)
 		case event := <-events:
 			switch event := event.(type) {
 			case *redis.Subscription:

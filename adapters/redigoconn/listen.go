@@ -17,7 +17,7 @@ import (
 // or reply.
 const pingEvery = 3 * time.Second
 
-var errMoved = errors.New("requests go to another server than the subscription")
+var errMoved = errors.New("the subscription and the requests use different servers")
 
 // Listen implements lockkeeper.Conn using a dedicated connection, which is opened with the pool's dial
 // function but doesn't count toward its limits.
@@ -55,7 +55,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	}
 
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = fmt.Errorf("subscription to %s: silent for %s", channel, 2*c.ping)
+		err = fmt.Errorf("subscription to %s: no response for %s", channel, 2*c.ping)
 	}
 
 	return failure(ctx, err)

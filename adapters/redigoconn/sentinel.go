@@ -77,7 +77,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 	}
 
 	if most == "" {
-		return "", fmt.Errorf("no Sentinel gives an address: %s", strings.Join(failures, "; "))
+		return "", fmt.Errorf("no Sentinel returned an address: %s", strings.Join(failures, "; "))
 	}
 
 	return most, nil

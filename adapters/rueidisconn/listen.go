@@ -200,7 +200,7 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 		}
 
 		if c.OneServer() && c.finder.IsSubscriptionStale(func() (any, error) { return c.subscribers(ctx, channel) }) {
-			return errors.New("the subscription is with another server than the requests")
+			return errors.New("the subscription and the requests use different servers")
 		}
 
 		calls := s.calls.Load()
@@ -209,7 +209,7 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 		cancel()
 		unread := s.calling.Load() || s.calls.Load() != calls
 		if err != nil && ctx.Err() == nil && !unread {
-			return fmt.Errorf("a subscription does not answer a ping: %w", err)
+			return fmt.Errorf("the subscription did not respond to a ping: %w", err)
 		}
 	}
 }

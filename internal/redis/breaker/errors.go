@@ -11,7 +11,7 @@ import (
 )
 
 // ErrUnresponsive means that the server isn't replying to in-flight requests, although none of them has failed yet.
-var ErrUnresponsive = errors.New("the server is silent")
+var ErrUnresponsive = errors.New("the server is unresponsive")
 
 // An UnsentError reports that a request failed before it was sent.
 type UnsentError struct {

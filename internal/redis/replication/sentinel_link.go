@@ -73,12 +73,12 @@ func (l *sentinelLink) explain(refusal string) error {
 	case script.Denied(refusal):
 		return fmt.Errorf("%w: the Sentinel user needs the permissions +sentinel|master +sentinel|replicas", ErrCantWait)
 	case strings.Contains(refusal, "subcommand"):
-		return fmt.Errorf("%w: the Sentinel at %s answers: %s", ErrCantWait, l.addr, refusal)
+		return fmt.Errorf("%w: the Sentinel at %s replied: %s", ErrCantWait, l.addr, refusal)
 	case script.Classify(script.Code(refusal), refusal) == script.Transient:
 		return errors.New(refusal)
 	}
 
-	return fmt.Errorf("%w %q: %s answers: %s; check the address, the name and the password", ErrSentinelRefuses, l.cfg.Name, l.addr, refusal)
+	return fmt.Errorf("%w %q: %s replied: %s; check the address, the name and the password", ErrSentinelRefuses, l.cfg.Name, l.addr, refusal)
 }
 
 // exchange returns the replies to SENTINEL REPLICAS, MASTER and SENTINELS. This order ensures that a failover that

@@ -181,7 +181,7 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 			refusal = a.err
 		}
 
-		links[i].failed, err = time.Now(), fmt.Errorf("%w: no Sentinel answers: %v", ErrNotReplicated, a.err)
+		links[i].failed, err = time.Now(), fmt.Errorf("%w: no Sentinel responded: %v", ErrNotReplicated, a.err)
 	}
 
 	if len(views) == 0 || views.Partial() {

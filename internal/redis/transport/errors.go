@@ -66,7 +66,7 @@ func errorForCaller(caller context.Context, deadline time.Time, err error, wasSh
 // context error.
 type noReplyError struct{ err error }
 
-func (e *noReplyError) Error() string { return "no answer in time (" + e.err.Error() + ")" }
+func (e *noReplyError) Error() string { return "no response in time (" + e.err.Error() + ")" }
 
 func (*noReplyError) Timeout() bool { return true }
 

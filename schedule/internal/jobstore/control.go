@@ -70,7 +70,7 @@ func (s *Store) control(ctx context.Context, job, verb string, details []byte) (
 // Stop returns these errors when it has no effect.
 var (
 	ErrRunEnded    = errors.New("the run is over")
-	ErrUnstoppable = errors.New("the process of the run does not look for requests to stop")
+	ErrUnstoppable = errors.New("the run's scheduler does not check for stop requests")
 )
 
 // Stop asks the scheduler that is executing a run to stop it. note is added to the run's history entry.

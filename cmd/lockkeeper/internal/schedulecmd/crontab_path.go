@@ -93,13 +93,13 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 // schedule or its jobs.
 func cronWarning(s *config.Schedule, isSame bool) string {
 	o := s.Crontab
-	warning := fmt.Sprintf("%s: cron also runs %s, on each machine and without a lock, so jobs run twice", s.File, o.CronFile)
+	warning := fmt.Sprintf("%s: cron also runs %s, on each host and without a lock, so jobs run twice", s.File, o.CronFile)
 	if filepath.Dir(o.CronFile) == "/etc/cron.d" && strings.Contains(filepath.Base(o.CronFile), ".") {
 		warning += " (under cronie; Debian's cron skips a name with a dot)"
 	}
 
 	if !isSame {
-		return warning + ". That file has lines of this crontab: remove them there"
+		return warning + ". That file contains lines from this crontab: remove them there"
 	}
 
 	moved := "/etc/lockkeeper/" + s.Name + ".crontab"
@@ -115,7 +115,7 @@ func cronWarning(s *config.Schedule, isSame bool) string {
 	}
 
 	if !hasUserColumn(o.CronFile) {
-		warning += ". Then run lockkeeper as the user " + filepath.Base(o.CronFile) + ", since the new place names no user"
+		warning += ". Then run lockkeeper as the user " + filepath.Base(o.CronFile) + ", because the new path doesn't identify a user"
 	}
 
 	return warning

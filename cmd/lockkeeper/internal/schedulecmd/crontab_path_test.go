@@ -93,7 +93,7 @@ mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 		{
 			path: "/var/spool/cron/crontabs/ann", line: "@yearly report",
 			moved: "/etc/lockkeeper/ann.crontab",
-			more:  ". Then run lockkeeper as the user ann, since the new place names no user",
+			more:  ". Then run lockkeeper as the user ann, because the new path doesn't identify a user",
 		},
 	} {
 		t.Run(tt.path, func(t *testing.T) {
@@ -104,7 +104,7 @@ mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 			r := clitest.RunCommand(t, cmd)
 
 			note := "note: " + tt.path + ": cron also runs " + tt.path +
-				", on each machine and without a lock, so jobs run twice. " +
+				", on each host and without a lock, so jobs run twice. " +
 				"Move the file to " + tt.moved + ", and use --crontab " + tt.moved + tt.flag + tt.more + "\n"
 			r.Assert(t, cli.ExitOK, note, "")
 			before, after, _ := strings.Cut(strings.NewReplacer(note, "", "  as     ann\n", "").Replace(r.Stdout), "----\n")
