@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -33,6 +34,8 @@ exec "$@"`
 // envInNamespaces is set for a test that runs in those namespaces.
 const envInNamespaces = "LOCKKEEPER_TEST_OWN_MACHINE"
 
+var failedTest = regexp.MustCompile(`FAIL: \S+`)
+
 // rerunInNamespaces runs the matching tests in new namespaces. It returns false if that is forbidden, as in many
 // containers, or if the test is already running there.
 func rerunInNamespaces(t *testing.T, pattern string) bool {
@@ -49,10 +52,9 @@ func rerunInNamespaces(t *testing.T, pattern string) bool {
 	cmd := exec.CommandContext(t.Context(), "unshare", append(args, os.Args[0], "-test.v", "-test.run="+pattern)...)
 	cmd.Env = append(os.Environ(), envInNamespaces+"=1")
 	out, err := cmd.CombinedOutput()
+	assert.NoError(t, err, failedTest.FindAllString(string(out), -1)) // before the output, which CI may truncate
 	t.Logf("%s", out)
-	if err != nil {
-		t.Error(err)
-	} else if strings.Contains(string(out), "\n--- SKIP") {
+	if err == nil && strings.Contains(string(out), "\n--- SKIP") {
 		t.SkipNow()
 	}
 	return true
@@ -137,13 +139,14 @@ type shell struct {
 }
 
 // Without a trap, bash would end together with a service that SIGINT ends, before it has written the exit code.
+// Without disown, it would report a service's exit in the output of whichever statement is running.
 // With the MAKEFLAGS of make --jobs, a make of the page would take the descriptors 3 and 4 for its job server.
 const shellLoop = `set -m
 unset MAKEFLAGS MFLAGS MAKELEVEL
 status=0
 while IFS= read -r file <&3; do
 	case $file in
-	*.service) { trap : INT; . "$file"; echo $? >"$file.status"; } >"$file.out" 2>&1 3<&- 4>&- & echo $! >&4 ;;
+	*.service) { trap : INT; . "$file"; echo $? >"$file.status"; } >"$file.out" 2>&1 3<&- 4>&- & disown; echo $! >&4 ;;
 	*) (exit $status); . "$file" >"$file.out" 2>&1; status=$?; echo $status >&4 ;;
 	esac
 done`
@@ -276,4 +279,14 @@ func (s *shell) stop() {
 		}
 	}
 	s.services = nil
+}
+
+// With job control, bash reports each background job that exits (Bash Reference Manual, "Job Control Basics").
+func TestShellKeepsJobNoticesOutOfOutput(t *testing.T) {
+	s := newShell(t, t.TempDir(), os.Environ())
+	_, pid := s.start("until [ -e stop ]; do sleep 0.01; done", ".service")
+
+	out := s.mustRun(fmt.Sprintf("touch stop; while kill -0 %d 2>/dev/null; do sleep 0.01; done; env echo 42", pid))
+
+	assert.Equal(t, out, "42\n")
 }
