@@ -123,7 +123,7 @@ func lockCases(l *limits) []benchCase {
 		{script: lockDir + "/lua/renew.lua", what: rig.Thousands(core.Batch) + " leases of one client", fill: locks, keys: lockKeys(core.Batch),
 			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + owner(i) + ":", "10000"} }), wantPrefix: "1"},
 		{script: lockDir + "/lua/raise.lua", what: "one lock", fill: held, keys: keys[:2], args: []string{mine, micros}, wantPrefix: "1"},
-		{script: lockDir + "/lua/expire.lua", what: "one lock", fill: held, keys: keys[:1], args: []string{"lk1:" + mine + ":", "10000"}, wantPrefix: "1"},
+		{script: lockDir + "/lua/expire.lua", what: "one lock", fill: held, keys: keys[:1], args: []string{mine, "10000"}, wantPrefix: "1"},
 		{script: lockDir + "/lua/state.lua", what: rig.Thousands(pageLocks) + " locks", fill: locks, keys: lockKeys(pageLocks), wantPrefix: "[1"},
 		{script: lockDir + "/lua/line.lua", what: "a lock with " + rig.Thousands(listed) + " waiters", fill: append(held, deadLine...),
 			keys: []string{"lock", "line", "places"}, args: []string{strconv.Itoa(listed)}, wantPrefix: "[1"},
