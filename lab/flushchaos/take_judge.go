@@ -20,7 +20,7 @@ func (r *takeRun) judgeTakes(ctx context.Context) error {
 	addRow := func(ctx context.Context) error {
 		return r.execute(ctx, fmt.Sprintf("INSERT INTO views (id, n) VALUES (%d, 0)", posts))
 	}
-	for _, step := range []func(context.Context) error{r.drain, addRow, r.retryParked, r.drain} {
+	for _, step := range []func(context.Context) error{r.drain, addRow, r.retryParked, r.checkViewsRetried, r.drain} {
 		if err := insist(ctx, step); err != nil {
 			r.verdict.wrong("not drained: %v", err)
 			return errViolated
@@ -80,6 +80,19 @@ func (r *takeRun) execute(ctx context.Context, statement string) error {
 }
 
 func (r *takeRun) retryParked(ctx context.Context) error { return r.retrySome(ctx, -1) }
+
+// checkViewsRetried fails while views are still parked. A drain can return before a requested retry has run.
+func (r *takeRun) checkViewsRetried(ctx context.Context) error {
+	var parked int
+	err := r.sql.QueryRowContext(ctx, "SELECT count(*) FROM lockkeeper_parked WHERE redis_key = 'views'").Scan(&parked)
+	if err != nil {
+		return err
+	}
+	if parked > 0 {
+		return fmt.Errorf("%d entries of views are still parked after their retry", parked)
+	}
+	return nil
+}
 
 // retrySome asks for a retry of n parked entries, or with -1 of all.
 func (r *takeRun) retrySome(ctx context.Context, n int) error {
