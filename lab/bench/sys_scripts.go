@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -73,12 +74,37 @@ func (s *scriptSession) mutex(name string) mutex { return &scriptMutex{s: s, nam
 // A recordingConn keeps the requests for scripts.
 type recordingConn struct {
 	lockkeeper.Conn
+
+	mu       sync.Mutex
 	requests []scriptRequest
 }
 
 func (c *recordingConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	c.mu.Lock()
 	c.requests = append(c.requests, scriptRequest{sha, slices.Clone(keys), slices.Clone(args)})
+	c.mu.Unlock()
+
 	return c.Conn.EvalSha(ctx, sha, keys, args)
+}
+
+// lastCycle returns the last acquire request and its release. It matches them by owner token, because a late handoff
+// notification makes the client release an earlier token again in the background.
+func (c *recordingConn) lastCycle() (acquire, release scriptRequest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	const owner = 0 // the first argument of both scripts
+	acquire = c.requests[0]
+	for _, request := range c.requests {
+		switch {
+		case request.sha == acquire.sha:
+			acquire = request
+		case request.args[owner] == acquire.args[owner]:
+			release = request
+		}
+	}
+
+	return acquire, release
 }
 
 // recordCycle returns the requests with which Lockkeeper takes and releases a free lock.
@@ -96,10 +122,10 @@ func (s *scriptSession) recordCycle(ctx context.Context, name string) (acquire, 
 		}
 	}
 
-	cycle := conn.requests[len(conn.requests)-2:]
+	acquire, release = conn.lastCycle()
 	const notAfter = 3 // see internal/lock/lockproto/lua/acquire.lua
-	cycle[0].args[notAfter] = strings.Repeat("9", len(cycle[0].args[notAfter]))
-	return cycle[0], cycle[1], nil
+	acquire.args[notAfter] = strings.Repeat("9", len(acquire.args[notAfter]))
+	return acquire, release, nil
 }
 
 // A scriptMutex is only for free locks.
