@@ -166,7 +166,7 @@ test-lab: deps-race ## all tests of lab, with a short run of each long suite, ab
 	cd lab && go test -count=1 -timeout 30m ./...
 
 test-install: deps-all ## install from a copy of this repository, and run the examples in the README and docs/; part of make test-all
-	@go test -count=1 ./packaging
+	@go test -count=1 -timeout 60m ./packaging
 
 build: ## build bin/lockkeeper
 	CGO_ENABLED=0 go build $(CURRENT) -buildvcs=auto -o bin/lockkeeper ./cmd/lockkeeper

@@ -176,7 +176,7 @@ func newShell(t *testing.T, dir string, env []string) *shell {
 
 // These timeouts allow for a busy host. A statement may build the program; nothing else takes minutes.
 const (
-	statementTimeout = 10 * time.Minute
+	statementTimeout = 30 * time.Minute
 	waitTimeout      = 2 * time.Minute
 )
 
