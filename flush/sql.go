@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -79,9 +80,9 @@ func (s *SQL) SetAddress(address string) { s.db.Address = address }
 //   - "" for an error that didn't come from the database
 func (s *SQL) Codes(code func(error) string) { s.db.ErrorCodeOf = code }
 
-// ErrorCode returns the database error code from an error that has a SQLState method, as in PostgreSQL drivers, or
-// a Code method, as in modernc.org/sqlite.
-func ErrorCode(err error) string { return dialect.ReadCode(err) }
+// ErrorCode returns the database error code in err, as described for [SQL.Codes]. It supports pgx, lib/pq,
+// go-sql-driver/mysql, modernc.org/sqlite and mattn/go-sqlite3, and any error with a SQLState or Code method.
+func ErrorCode(err error) string { return sqlerr.Code(err) }
 
 // Migration returns the statements that [SQL.Migrate] runs.
 func (s *SQL) Migration() string { return s.db.Migration() }

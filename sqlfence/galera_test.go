@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
@@ -69,7 +69,7 @@ func testNoLostUpdateAcrossNodes(t *testing.T, nodes []storetest.Database) {
 			for accepted.Load() < 500 {
 				n, err := worker.claimFirst(context.Background(), unreliableHolder())
 				accepted.Add(int64(n))
-				if store.ErrorCode(err) != deadlockCode {
+				if sqlerr.Code(err) != deadlockCode {
 					assert.NoError(t, ignoreFenced(err))
 				}
 			}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -186,7 +187,7 @@ func TestStoppedWorkerBlocksWritesWithoutIdleTimeout(t *testing.T) {
 		}
 
 		err := incrementCounter(t.Context(), claim)
-		assert.Equal(t, store.ErrorCode(err), lockTimeoutCode, err)
+		assert.Equal(t, sqlerr.Code(err), lockTimeoutCode, err)
 
 		assert.Contains(t, old.finish(t), "fenced")
 		storetest.Exec(t, db, "UPDATE counter SET n = n") // waits for the old worker's rollback

@@ -15,6 +15,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -25,7 +26,7 @@ func (d Database) explain(err error) error {
 
 func (d Database) reason(err error) string {
 	const login = "authentication failed: check the username, the password and the hosts that the user may connect from"
-	switch ErrorCode(err) {
+	switch sqlerr.Code(err) {
 	case "3159":
 		return "the server requires TLS: add ?tls=true"
 	case "1045": // also from a MariaDB that demands TLS
@@ -72,7 +73,7 @@ func (d Database) reason(err error) string {
 // poolerOutage returns why PgBouncer temporarily can't serve a client, or "" for any other error. Only the message tells,
 // because PgBouncer sends the same SQLSTATE for a wrong password or database name.
 func poolerOutage(err error) string {
-	if ErrorCode(err) != "08P01" {
+	if sqlerr.Code(err) != "08P01" {
 		return ""
 	}
 
@@ -93,7 +94,7 @@ func poolerOutage(err error) string {
 // IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
 // is starting or stopping, or has no free connection. The same goes for a pooler in front of it.
 func IsDown(err error) bool {
-	switch ErrorCode(err) {
+	switch sqlerr.Code(err) {
 	case "57P01", "57P03", "53300", "1040", "1053":
 		return true
 	case "":

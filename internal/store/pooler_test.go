@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -37,7 +38,7 @@ func TestRejectedSettingsErrorSuggestsAlterRole(t *testing.T) {
 			wg.Wait()
 
 			require.ErrorContains(t, err, "behind a pooler, set it with ALTER ROLE")
-			assert.Equal(t, store.ErrorCode(err), code)
+			assert.Equal(t, sqlerr.Code(err), code)
 			assert.False(t, store.IsDown(err), "must not count as an outage", err)
 		})
 	}

@@ -16,6 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // postgresParams are set on every connection, as sqlfence.Postgres needs them. The time zone stays the
@@ -50,7 +52,7 @@ func (o *postgresOptions) firstRoute() route {
 // refusesSetting reports whether a login has failed for a setting of the session: at the server (42704, 22023), at
 // PgBouncer (08P01, which it has for other failures too), or at RDS Proxy (0A000).
 func refusesSetting(err error) bool {
-	code := ErrorCode(err)
+	code := sqlerr.Code(err)
 	return slices.Contains([]string{"42704", "22023", "0A000"}, code) || code == "08P01" && strings.Contains(err.Error(), "startup parameter")
 }
 
@@ -185,7 +187,7 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		}
 
 		isPooled, err := isBehindPooler(ctx, db)
-		lacksUserTimeout := ErrorCode(err) == "42704" && strings.Contains(err.Error(), "tcp_user_timeout")
+		lacksUserTimeout := sqlerr.Code(err) == "42704" && strings.Contains(err.Error(), "tcp_user_timeout")
 		switch {
 		case lacksUserTimeout && !via.withoutUserTimeout:
 			via.withoutUserTimeout = true
@@ -218,7 +220,7 @@ func isBehindPooler(ctx context.Context, db *sql.DB) (isPooled bool, err error) 
 
 	var process uint32
 	err = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process)
-	if err != nil && ErrorCode(err) != "42501" { // a server that hides the function counts as a pooler
+	if err != nil && sqlerr.Code(err) != "42501" { // a server that hides the function counts as a pooler
 		return false, err
 	}
 

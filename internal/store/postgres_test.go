@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -34,7 +34,7 @@ func TestPostgresHonorsLibpqVariables(t *testing.T) {
 			err := openError(t.Context(), strings.Replace(database.URL, "sslmode=disable", "sslmode=prefer", 1))
 
 			require.Error(t, err)
-			assert.Equal(t, store.ErrorCode(err), "", "the client must enforce this, not send it to the server", err)
+			assert.Equal(t, sqlerr.Code(err), "", "the client must enforce this, not send it to the server", err)
 		})
 	}
 

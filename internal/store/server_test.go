@@ -2,8 +2,6 @@ package store_test
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -12,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -246,7 +245,7 @@ func TestOpenExplainsServerErrors(t *testing.T) {
 
 			require.ErrorContains(t, err, want)
 			assert.ErrorContains(t, err, "database "+requireParse(t, text).String())
-			assert.Equal(t, store.ErrorCode(err), code, err)
+			assert.Equal(t, sqlerr.Code(err), code, err)
 			assert.NotContains(t, err.Error(), "secret")
 			assert.NotContains(t, err.Error(), "lockkeeper:lockkeeper")
 			assert.NotErrorIs(t, err, store.ErrURL)
@@ -371,30 +370,6 @@ func TestPasswordMayContainSpecialCharacters(t *testing.T) {
 	}
 }
 
-func TestErrorCodeComesOnlyFromDriverErrors(t *testing.T) {
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
-		db, _ := database.CreateLedger(t)
-		codes := map[sqlfence.Dialect]struct{ unique, syntax string }{
-			sqlfence.SQLite:   {unique: "19", syntax: "1"},
-			sqlfence.Postgres: {unique: "23505", syntax: "42601"},
-			sqlfence.MariaDB:  {unique: "1062", syntax: "1064"},
-			sqlfence.MySQL:    {unique: "1062", syntax: "1064"},
-		}[database.Kind]
-		const insert = "INSERT INTO t (id, v) VALUES (7, 'x')"
-		storetest.Exec(t, db, insert)
-
-		for statement, want := range map[string]string{insert: codes.unique, "SELEKT": codes.syntax} {
-			_, err := db.ExecContext(t.Context(), statement)
-			assert.Equal(t, store.ErrorCode(fmt.Errorf("wrapped: %w", err)), want, statement, err)
-		}
-	})
-
-	netErr := &net.OpError{Err: errors.New("x")}
-	for _, err := range []error{nil, errors.New("Error 1062"), context.Canceled, sql.ErrNoRows, netErr} {
-		assert.Equal(t, store.ErrorCode(err), "", err)
-	}
-}
-
 func TestOnlySQLiteNeedsGuard(t *testing.T) {
 	for text, want := range map[string]bool{"sqlite:x.db": true, "postgres://u@h/d": false, "mysql://u@h/d": false} {
 		hasGuard := requireParse(t, text).Guard(nil) != nil
@@ -423,7 +398,7 @@ func TestPoolSurvivesServerPauseAndCrash(t *testing.T) {
 			server.Kill()
 			_, err = db.ExecContext(t.Context(), "INSERT INTO t VALUES (2)")
 			assert.Error(t, err)
-			if code := store.ErrorCode(err); code != "" {
+			if code := sqlerr.Code(err); code != "" {
 				assert.Equal(t, code, "57P01", "PostgreSQL may still report its shutdown", err)
 			}
 

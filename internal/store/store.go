@@ -6,13 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgconn"
-	"modernc.org/sqlite"
 
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -225,25 +220,4 @@ func limitPool(db *sql.DB, idle time.Duration) *sql.DB {
 	db.SetMaxIdleConns(conns)
 	db.SetConnMaxIdleTime(idle * 3 / 5)
 	return db
-}
-
-// ErrorCode returns the database's code for an error: the SQLSTATE of PostgreSQL such as "23505", the
-// number of MySQL and MariaDB such as "1062", or the primary result code of SQLite such as "19". It
-// returns "" for other errors, such as those of the network.
-func ErrorCode(err error) string {
-	var (
-		ofPostgres *pgconn.PgError
-		ofMySQL    *mysql.MySQLError
-		ofSQLite   *sqlite.Error
-	)
-	switch {
-	case errors.As(err, &ofPostgres):
-		return ofPostgres.Code
-	case errors.As(err, &ofMySQL):
-		return strconv.Itoa(int(ofMySQL.Number))
-	case errors.As(err, &ofSQLite):
-		return strconv.Itoa(ofSQLite.Code() & 0xff)
-	}
-
-	return ""
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -237,7 +236,6 @@ func (w *worker) newEngine(conn lockkeeper.Conn, db *sql.DB, log *slog.Logger) (
 		return nil, err
 	}
 
-	sink.Codes(store.ErrorCode)
 	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts) }}
 	return flush.New(conn, sink, flush.Config{Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace})
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -200,7 +199,6 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 
-	sink.Codes(store.ErrorCode)
 	w.engine, err = flush.New(conn, &watched{sink, w}, w.config())
 	if err != nil {
 		return err

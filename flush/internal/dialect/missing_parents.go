@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // A foreign key violation doesn't say which rows caused it, and bisecting would cost three transactions per row.
@@ -187,7 +189,7 @@ func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) ([]strin
 // ignoreIfPermanent returns nil for the error of a catalog query that can never succeed, because the user lacks a
 // privilege or the server is too old.
 func (db *DB) ignoreIfPermanent(err error) error {
-	if err != nil && db.Classify(err, db.server.guessCode) == BadSchema {
+	if err != nil && db.Classify(err, sqlerr.Code) == BadSchema {
 		return nil
 	}
 	return err

@@ -15,21 +15,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-func (s mysql) guessCode(err error) string {
-	number, _ := s.parseError(err)
-	return number
-}
-
-// parseError extracts the number and SQLSTATE from a message such as "Error 1062 (23000): Duplicate entry". It
-// returns "" for a part that is missing.
-func (mysql) parseError(err error) (number, state string) {
-	var n int
-	if parsed, _ := fmt.Sscanf(fmt.Sprint(err), "Error %d (%5s)", &n, &state); parsed == 0 {
-		return "", ""
-	}
-	return strconv.Itoa(n), state
-}
-
 // MySQL error numbers that get specific handling.
 const (
 	mysqlAutoIncrementRange   = "167"
@@ -72,15 +57,21 @@ func (s mysql) classify(err error, code string) Class {
 
 // isSignaled reports whether an error has a SQLSTATE that only a SIGNAL statement would combine with its number.
 func (s mysql) isSignaled(err error, code string) bool {
-	var state string
-	for ; err != nil && state == ""; err = errors.Unwrap(err) {
-		_, state = s.parseError(err)
-	}
+	state := s.findState(err)
 	if isSystemOrClientCode(code) && code != mysqlAutoIncrementRange {
 		// These are general errors, although a proxy may report one as a connection exception.
 		return state != "" && state != "HY000" && !strings.HasPrefix(state, "08")
 	}
 	return strings.HasPrefix(state, "45") // unhandled user-defined exception
+}
+
+// findState returns the SQLSTATE in a message such as "Error 1062 (23000): Duplicate entry", or "" if there is none.
+func (mysql) findState(err error) (state string) {
+	for ; err != nil && state == ""; err = errors.Unwrap(err) {
+		var number int
+		_, _ = fmt.Sscanf(err.Error(), "Error %d (%5s)", &number, &state)
+	}
+	return state
 }
 
 // classifyNumber looks up a server error number in the lists below.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // shortestLockWait asks waitSettings for the shortest lock timeouts that a statement can have.
@@ -51,7 +52,7 @@ func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) 
 		return nil
 	}
 
-	code := s.guessCode(err)
+	code := sqlerr.Code(err)
 	if slices.Contains(mysqlFacts.busyCodes, code) || slices.Contains(mysqlFacts.timeoutCodes, code) {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
@@ -152,7 +153,7 @@ func (s mysql) lockReferencedRows(
 		return nil
 	}
 
-	code := s.guessCode(err)
+	code := sqlerr.Code(err)
 	if slices.Contains(mysqlFacts.timeoutCodes, code) {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}

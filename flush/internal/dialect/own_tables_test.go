@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
@@ -80,7 +80,7 @@ func (db *liveDB) assertQuery(query, want string) {
 func (db *liveDB) assertRejected(err error, class dialect.Class, want string) {
 	db.t.Helper()
 	require.ErrorContains(db.t, err, want)
-	assert.Equal(db.t, db.Classify(err, store.ErrorCode), class, err)
+	assert.Equal(db.t, db.Classify(err, sqlerr.Code), class, err)
 }
 
 // commit runs f in a transaction like a worker's.
@@ -151,7 +151,7 @@ func TestMovePositionsRejectsStalePosition(t *testing.T) {
 			rival := make(chan error, 1)
 			db.requireNoError(db.commit(func(tx *sql.Tx) error {
 				db.requireNoError(db.MovePositions(t.Context(), tx, "race", []dialect.Move{m}))
-				db.requireNoError(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode)) // it must not wait for this transaction
+				db.requireNoError(db.ProbeTaken(t.Context(), db.pool, sqlerr.Code)) // it must not wait for this transaction
 				go func() { rival <- db.move("race", m) }()
 				db.database.WaitForBlockedSession(t, db.pool)
 				return nil
@@ -219,20 +219,20 @@ func TestParkedEntriesRoundTrip(t *testing.T) {
 func TestProbeTakenSuggestsFix(t *testing.T) {
 	forEachLiveDB(t, func(t *testing.T, db *liveDB) {
 		for _, create := range db.CreateTaken() {
-			db.assertRejected(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode), dialect.BadSchema, create)
+			db.assertRejected(db.ProbeTaken(t.Context(), db.pool, sqlerr.Code), dialect.BadSchema, create)
 			db.exec(create)
 		}
-		db.requireNoError(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode))
+		db.requireNoError(db.ProbeTaken(t.Context(), db.pool, sqlerr.Code))
 		if db.database.Kind == sqlfence.SQLite {
 			return
 		}
 
 		grants := []string{"SELECT ON lockkeeper_taken", "INSERT ON lockkeeper_taken", "UPDATE ON lockkeeper_taken",
 			"SELECT ON lockkeeper_parked", "INSERT ON lockkeeper_parked", "DELETE ON lockkeeper_parked"}
-		db.requireNoError(db.ProbeTaken(t.Context(), db.asUser(grants...).pool, store.ErrorCode))
+		db.requireNoError(db.ProbeTaken(t.Context(), db.asUser(grants...).pool, sqlerr.Code))
 		for i, grant := range grants {
 			user := db.asUser(slices.Concat(grants[:i], grants[i+1:])...)
-			err := db.ProbeTaken(t.Context(), user.pool, store.ErrorCode)
+			err := db.ProbeTaken(t.Context(), user.pool, sqlerr.Code)
 			db.assertRejected(err, dialect.BadSchema, " ON "+strings.Fields(grant)[2]+" TO <user>")
 		}
 
@@ -241,7 +241,7 @@ func TestProbeTakenSuggestsFix(t *testing.T) {
 			damage, fix = "ENGINE=MyISAM", "ENGINE=InnoDB"
 		}
 		db.exec("ALTER TABLE lockkeeper_parked " + damage)
-		err := db.ProbeTaken(t.Context(), db.pool, store.ErrorCode)
+		err := db.ProbeTaken(t.Context(), db.pool, sqlerr.Code)
 		db.assertRejected(err, dialect.BadSchema, "ALTER TABLE lockkeeper_parked "+fix)
 	})
 }

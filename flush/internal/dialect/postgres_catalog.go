@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // readColumns loads the table's columns into info. Like the other catalog queries, it finds the table with to_regclass,
@@ -23,7 +24,7 @@ func (s postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) e
 		return nil
 	}
 	err := query(ctx, q, scan, postgresColumnsQuery, info.quotedName)
-	if s.guessCode(err) == "42703" { // undefined_column: collisdeterministic and attgenerated are new in version 12
+	if sqlerr.Code(err) == "42703" { // undefined_column: collisdeterministic and attgenerated are new in version 12
 		return fmt.Errorf("a mapping with table requires PostgreSQL 12 or newer: upgrade the server, or use sql: %w", err)
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // A postgresError is a server's error as pgx and lib/pq report it.
@@ -18,20 +19,12 @@ type postgresError interface {
 	SQLState() string
 }
 
-func (postgres) guessCode(err error) string {
-	var state postgresError
-	if errors.As(err, &state) {
-		return state.SQLState()
-	}
-	return ""
-}
-
 func (s postgres) lacksCharacter(err error) bool {
-	return s.guessCode(err) == "22P05" // untranslatable_character
+	return sqlerr.Code(err) == "22P05" // untranslatable_character
 }
 
 func (s postgres) nullColumn(err error) string {
-	if s.guessCode(err) != "23502" { // not_null_violation
+	if sqlerr.Code(err) != "23502" { // not_null_violation
 		return ""
 	}
 	return cmp.Or(errorField(err, "ColumnName"), errorField(err, "Column")) // pgx, lib/pq
@@ -338,7 +331,7 @@ func (postgres) readEnumLabels(ctx context.Context, q Queryer, typeName string) 
 // maintenance. The error is the same, but a trigger that never reads the row can't be rejecting its values.
 
 func (s postgres) isFromBlockingTrigger(ctx context.Context, q Queryer, rejection error) (blocks bool, err error) {
-	if !s.isAmbiguous(rejection, s.guessCode(rejection)) {
+	if !s.isAmbiguous(rejection, sqlerr.Code(rejection)) {
 		return false, nil
 	}
 	err = query(ctx, q, scanInto(&blocks), postgresBlockingTriggerQuery, errorField(rejection, "Where"))

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // A mapping's own SQL runs on PostgreSQL in two stages:
@@ -121,7 +122,7 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 		return strings.Join(lines, "\n"), nil
 	}
 
-	if b.classify(err, b.guessCode(err)) == BadRow {
+	if b.classify(err, sqlerr.Code(err)) == BadRow {
 		// A NULL was rejected. Real values may still work, so just recover the aborted transaction.
 		_, rollbackErr := tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
 		return "", rollbackErr

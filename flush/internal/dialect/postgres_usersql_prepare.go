@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // bindCasts searches for parameter casts with which statement i can be prepared, stores them in b.casts, and returns
@@ -209,7 +210,7 @@ func (c *castSearch) tryOtherCasts(ctx context.Context, n int) (found bool, err 
 
 // isTypeError reports whether different casts might avoid an error.
 func isTypeError(err error) bool {
-	code := postgres{}.guessCode(err)
+	code := sqlerr.Code(err)
 	switch code {
 	case "42P18", // indeterminate_datatype
 		"42P08", // ambiguous_parameter

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 )
 
 // The code below reads rows by parent, and returns their keys as stored. With a case-insensitive column, asking for Ann may
@@ -170,7 +171,7 @@ func (db *DB) LookUp(
 	if err == nil {
 		return stored, nil
 	}
-	if db.Classify(err, db.server.guessCode) != BadRow {
+	if db.Classify(err, sqlerr.Code) != BadRow {
 		return stored, err
 	}
 
@@ -309,7 +310,7 @@ func (db *DB) FindDuplicateRows(ctx context.Context, q Queryer, t *Table, keys [
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		return markDuplicateRows(ctx, q, p, keys, reasons)
 	})
-	if err != nil && db.Classify(err, db.server.guessCode) == BadRow {
+	if err != nil && db.Classify(err, sqlerr.Code) == BadRow {
 		// One key that is invalid for its column fails the whole query. Bisect to check the others.
 		if len(keys) > 1 {
 			return db.findDuplicatesInHalves(ctx, q, t, keys)

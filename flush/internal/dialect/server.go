@@ -188,10 +188,6 @@ type serverLocks interface {
 // serverErrors classifies and explains the database's errors. A parameter named code is the database's code for the
 // error, such as a SQLSTATE, or a function that extracts it.
 type serverErrors interface {
-	// guessCode returns an error's code as the common drivers report it, or "". It has to guess because this
-	// package imports no driver.
-	guessCode(err error) string
-
 	// classify says what kind of failure err is, such as a bad row or a foreign key violation.
 	classify(err error, code string) Class
 

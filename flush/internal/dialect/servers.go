@@ -12,12 +12,3 @@ var servers = []struct {
 	{dialect: sqlfence.MariaDB, server: mysql{isMariaDB: true}},
 	{dialect: sqlfence.SQLite, server: sqlite{}},
 }
-
-// ReadCode returns the PostgreSQL or SQLite code of an error, or "". It omits MySQL, whose drivers have no method
-// that returns the code.
-func ReadCode(err error) string {
-	if code := (postgres{}).guessCode(err); code != "" {
-		return code
-	}
-	return sqlite{}.guessCode(err)
-}

@@ -2,19 +2,8 @@ package dialect
 
 import (
 	"context"
-	"errors"
 	"regexp"
-	"strconv"
 )
-
-func (sqlite) guessCode(err error) string {
-	var coded interface{ Code() int }
-	if errors.As(err, &coded) {
-		const primaryCodeMask = 0xff // the higher bits hold the extended result code
-		return strconv.Itoa(coded.Code() & primaryCodeMask)
-	}
-	return ""
-}
 
 // sqliteNullViolation captures the column in "NOT NULL constraint failed: events.kind". A driver may append the code.
 var sqliteNullViolation = regexp.MustCompile(`(?m)NOT NULL constraint failed: [^.]+\.(.+?)(?: \(\d+\))?$`)

@@ -1,6 +1,10 @@
 package dialect
 
-import "context"
+import (
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+)
 
 // Looking rows up before writing them costs a query, so the writer first tries a plain INSERT, upsert or UPDATE. If
 // that fails or misses a row, it rolls back to a savepoint and takes the slow path, lookUpAndWrite.
@@ -76,7 +80,7 @@ func (w *writer) rollBackAttempt(ctx context.Context, failure error) error {
 
 // isUnretryable reports whether retrying within this transaction would fail in the same way.
 func (w *writer) isUnretryable(failure error) bool {
-	code := w.plan.server.guessCode(failure)
+	code := sqlerr.Code(failure)
 	if code == "" {
 		return false
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -164,8 +164,8 @@ func (a *app) assertRejected(text, reason string) {
 func (a *app) assertBadRow(text string, err error, reason string) {
 	a.t.Helper()
 	require.Error(a.t, err, text)
-	require.Equal(a.t, a.db.Classify(err, store.ErrorCode), dialect.BadRow, text)
-	_, why := a.db.Explain(a.t.Context(), a.pool, a.table, a.parse(text), err, store.ErrorCode)
+	require.Equal(a.t, a.db.Classify(err, sqlerr.Code), dialect.BadRow, text)
+	_, why := a.db.Explain(a.t.Context(), a.pool, a.table, a.parse(text), err, sqlerr.Code)
 	a.assertContains(err.Error()+"; "+why, reason)
 }
 
@@ -253,7 +253,7 @@ func updatesRows(a *app) {
 	if a.Kind == sqlfence.Postgres { // a wider counter must not pause the mapping
 		a.exec("ALTER TABLE t ALTER n TYPE numeric")
 		if _, err := a.try(a.parse("9 1 p")); err != nil {
-			assert.Equal(a.t, a.db.Classify(err, store.ErrorCode), dialect.Transient, err)
+			assert.Equal(a.t, a.db.Classify(err, sqlerr.Code), dialect.Transient, err)
 		}
 	}
 
@@ -569,7 +569,7 @@ func (a *app) assertBusy(rows [][]any) {
 	tx, err := a.admin.BeginTx(a.t.Context(), nil)
 	require.NoError(a.t, err)
 	outcomes, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.WriteSet{Rows: rows}, appVersion, dialect.Locking{})
-	if !a.db.IsBusy(err, store.ErrorCode) && (err != nil || outcomes[1] != dialect.Busy) {
+	if !a.db.IsBusy(err, sqlerr.Code) && (err != nil || outcomes[1] != dialect.Busy) {
 		a.t.Errorf("got outcomes %v and error %v, want a lock error or a busy second row", outcomes, err)
 	}
 	require.NoError(a.t, tx.Rollback())
@@ -591,7 +591,7 @@ func needsMinimalPrivileges(a *app) {
 		a.mapTable(write, 1, "k int64", "n int64 add")
 		err := a.db.ProbeWrite(a.t.Context(), a.pool, a.table)
 		require.ErrorContains(a.t, err, privilege)
-		assert.Equal(a.t, a.db.Classify(err, store.ErrorCode), dialect.BadSchema, privilege)
+		assert.Equal(a.t, a.db.Classify(err, sqlerr.Code), dialect.BadSchema, privilege)
 	}
 
 	assertNeeds(dialect.Update, "UPDATE")
@@ -636,7 +636,7 @@ func rejectsIncompatibleColumns(a *app) {
 		a.assertContains(a.db.Probe(a.t.Context(), a.pool, a.table), reason)
 		_, err := a.try(a.parse("1 1"))
 		require.Error(a.t, err, reason)
-		assert.Equal(a.t, a.db.Classify(err, store.ErrorCode), dialect.BadSchema, reason, err)
+		assert.Equal(a.t, a.db.Classify(err, sqlerr.Code), dialect.BadSchema, reason, err)
 	}
 
 	a.create("k INT PRIMARY KEY, f REAL, s TEXT")

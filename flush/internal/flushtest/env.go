@@ -13,7 +13,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -76,7 +75,6 @@ func (env *Env) NewSink(db *sql.DB) *flush.SQL {
 	sink, err := flush.NewSQL(db, env.Database.Kind, env.Config.Mappings)
 	require.NoError(env.T, err)
 
-	sink.Codes(store.ErrorCode)
 	return sink
 }
 

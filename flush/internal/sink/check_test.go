@@ -13,7 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -213,11 +213,10 @@ func TestCheckWritesRejectsUnwritableTable(t *testing.T) {
 			mapping := flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)
 			sink, err := flush.NewSQL(database.Open(t), database.Kind, []flush.Mapping{mapping})
 			require.NoError(t, err)
-			sink.Codes(store.ErrorCode)
 
 			assert.NoError(t, sink.CheckTables(t.Context()))
 			err = sink.CheckWrites(t.Context())
-			assert.Equal(t, store.ErrorCode(err), c.code)
+			assert.Equal(t, sqlerr.Code(err), c.code)
 			assert.ErrorContains(t, err, `write to the table "old"`)
 			storetest.Exec(t, admin, "DROP TABLE old") // also drops the privileges
 		})

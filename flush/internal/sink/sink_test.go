@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -44,7 +45,6 @@ func serverInAnotherLanguage(t *testing.T, database storetest.Database) {
 	defer func() { _ = db.Close() }()
 	sink, err := flush.NewSQL(db, database.Kind, []flush.Mapping{flushtest.Players()})
 	require.NoError(t, err)
-	sink.Codes(store.ErrorCode)
 
 	assert.ErrorContains(t, sink.Check(t.Context()), "apply the migration")
 
@@ -113,7 +113,7 @@ func forEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 		for _, statement := range tables.CreateTaken() {
 			storetest.Exec(t, db, statement)
 		}
-		test(t, &sink.SQL{DB: db, Fence: database.NewFenceStore(t, db), Tables: tables, ErrorCodeOf: store.ErrorCode})
+		test(t, &sink.SQL{DB: db, Fence: database.NewFenceStore(t, db), Tables: tables, ErrorCodeOf: sqlerr.Code})
 	})
 }
 

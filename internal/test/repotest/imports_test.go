@@ -67,7 +67,8 @@ var importRules = []importRule{
 	{from: "internal/test/require", to: "internal/test/assert"},
 	{from: "internal/test/testcost"},
 	{from: "internal/test/sqltest", to: "internal/test/testcost"},
-	{from: "internal/store", to: "sqlfence"},
+	{from: "internal/sqlerr"},
+	{from: "internal/store", to: "sqlfence internal/sqlerr"},
 	{from: "internal/test/storetest", to: `
 		. sqlfence internal/store internal/test/sqltest internal/test/assert internal/test/require`},
 	// its tests run a flush and a schedule
@@ -81,7 +82,8 @@ var importRules = []importRule{
 	{from: "flush/internal/rows", to: "flush/internal/value internal/setting flush/internal/lists"},
 	{from: "flush/internal/usersql", to: "flush/internal/value internal/setting"},
 	{from: "flush/internal/dialect", to: `
-		sqlfence flush/internal/usersql flush/internal/value flush/internal/lists internal/setting`},
+		sqlfence flush/internal/usersql flush/internal/value flush/internal/lists internal/setting
+		internal/sqlerr`},
 	{from: "flush/internal/source", to: `
 		. internal/lock/core internal/flushstate internal/redis/script internal/redis/replication internal/backoff
 		flush/internal/rows flush/internal/value flush/internal/lists`},
@@ -134,7 +136,7 @@ var importRules = []importRule{
 		flush/internal/source flush/internal/take flush/internal/value flush/internal/lists`},
 	{from: "flush", to: `
 		. sqlfence internal/logging internal/lock/core internal/flushstate internal/redis/script internal/backoff
-		internal/setting`},
+		internal/setting internal/sqlerr`},
 	{from: "schedule/internal/cron"},
 	{from: "schedule/internal/jobstore", to: `
 		. internal/lock/core internal/schedulerules internal/redis/script internal/redis/replication
@@ -174,7 +176,7 @@ var importRules = []importRule{
 // testImports lists the packages that any test may import.
 const testImports = `
 	lockkeepertest internal/test internal/memredis adapters/goredisconn internal/store internal/lock/core
-	internal/flushstate internal/redis/script internal/admin/monitor`
+	internal/flushstate internal/redis/script internal/admin/monitor internal/sqlerr`
 
 // clitest may be imported only by tests. It lives under cmd because it needs the packages there.
 const clitest = "cmd/lockkeeper/internal/clitest"

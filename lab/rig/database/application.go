@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
@@ -56,7 +57,7 @@ func (a Application) Run(ctx context.Context, d *Database, count func()) (Experi
 				mu.Lock()
 				if err == nil {
 					all.Latencies = append(all.Latencies, time.Since(began))
-				} else if slices.Contains(conflictCodes, store.ErrorCode(err)) {
+				} else if slices.Contains(conflictCodes, sqlerr.Code(err)) {
 					all.Conflicts = append(all.Conflicts, err)
 				}
 				mu.Unlock()

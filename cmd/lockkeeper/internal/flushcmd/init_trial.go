@@ -12,7 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -48,8 +47,6 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 	if err != nil {
 		return nil, err
 	}
-
-	sink.Codes(store.ErrorCode)
 
 	descriptions, _ := flush.Describe(file.Mappings) // the file is already validated
 	for _, d := range descriptions {

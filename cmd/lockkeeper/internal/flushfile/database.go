@@ -71,7 +71,6 @@ func (j *Definition) Open(ctx context.Context) (*Sink, error) {
 	guard := j.Target.Guard(db)
 	s.Guard(guard)
 	s.SetAddress(j.Target.Address())
-	s.Codes(store.ErrorCode)
 	return &Sink{SQL: s, DB: db, migrate: j.Command("migrate"), guard: guard}, nil
 }
 
