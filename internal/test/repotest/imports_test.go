@@ -66,6 +66,7 @@ var importRules = []importRule{
 	{from: "internal/test/assert"},
 	{from: "internal/test/require", to: "internal/test/assert"},
 	{from: "internal/test/testcost"},
+	{from: "internal/test/zonetest", to: "internal/test/require"},
 	{from: "internal/test/sqltest", to: "internal/test/testcost"},
 	{from: "internal/sqlerr"},
 	{from: "internal/store", to: "sqlfence internal/sqlerr"},

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 	"time"
-	_ "time/tzdata" // the host may have no time zone database
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/zonetest"
 )
 
 // ticksBetween returns the ticks in [from, to), and checks that they increase.
@@ -133,7 +133,7 @@ func TestTicksFollowRealClockChanges(t *testing.T) {
 		},
 	} {
 		t.Run(tt.zone+"/"+tt.name, func(t *testing.T) {
-			loc := loadZone(t, tt.zone)
+			loc := zonetest.Embedded(t, tt.zone)
 			from, _ := time.ParseInLocation(time.DateOnly, tt.from, loc)
 			to, _ := time.ParseInLocation(time.DateOnly, tt.to, loc)
 
@@ -150,7 +150,7 @@ func TestTicksFollowRealClockChanges(t *testing.T) {
 }
 
 func TestHourlyTicksInRepeatedHour(t *testing.T) {
-	newYork := loadZone(t, "America/New_York")
+	newYork := zonetest.Embedded(t, "America/New_York")
 	hourly := Parse("@hourly", newYork)
 	november := func(day int) time.Time { return time.Date(2025, time.November, day, 0, 0, 0, 0, newYork) }
 
@@ -169,8 +169,8 @@ func TestFixedTimeTicksOncePerLocalDay(t *testing.T) {
 	clocks := []struct{ hour, minute int }{{0, 0}, {0, 30}, {1, 30}, {2, 15}, {2, 45}, {23, 30}}
 	for _, zone := range zones {
 		t.Run(zone, func(t *testing.T) {
-			loc := loadZone(t, zone)
-			from, to := time.Date(2006, 1, 1, 0, 0, 0, 0, loc), time.Date(2026, 1, 1, 0, 0, 0, 0, loc)
+			loc := zonetest.Embedded(t, zone)
+			from, to := time.Date(2006, 1, 1, 0, 0, 0, 0, loc), time.Date(2042, 1, 1, 0, 0, 0, 0, loc)
 			dates := localDays(from, to)
 
 			for _, clock := range clocks {
@@ -219,7 +219,7 @@ func FuzzCron(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, text string, zone uint8, seconds int64) {
-		expr := Parse(text, loadZone(t, zones[int(zone)%len(zones)]))
+		expr := Parse(text, zonetest.Embedded(t, zones[int(zone)%len(zones)]))
 		from := time.Unix(seconds%4e9, seconds%1e9)
 
 		next := expr.Next(from).UTC()
@@ -316,13 +316,6 @@ func TestParseRequiresExplicitZone(t *testing.T) {
 	for _, loc := range []*time.Location{nil, time.Local} {
 		assert.ErrorContains(t, Parse("* * * * *", loc).err, "zone", loc)
 	}
-}
-
-func loadZone(t testing.TB, name string) *time.Location {
-	t.Helper()
-	loc, err := time.LoadLocation(name)
-	require.NoError(t, err)
-	return loc
 }
 
 // Quartz allows "?" in either day field: https://quartz-scheduler.org/api/2.1.7/org/quartz/CronTrigger.html

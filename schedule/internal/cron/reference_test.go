@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/zonetest"
 )
 
 // Most of the compared windows contain a clock change.
@@ -20,13 +21,13 @@ func TestCronMatchesAReference(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 7))
 	compared := 0
 	for n := range 8 * len(zones) {
-		loc := loadZone(t, zones[n%len(zones)])
+		loc := zonetest.Embedded(t, zones[n%len(zones)])
 		text, ref := randomCron(rng)
 		expr := Parse(text, loc)
 		if expr.err != nil {
 			continue // such as February 31
 		}
-		from := time.Date(1990+rng.IntN(45), time.Month(1+rng.IntN(12)), 1+rng.IntN(28), 0, 0, 0, 0, time.UTC)
+		from := time.Date(1990+rng.IntN(60), time.Month(1+rng.IntN(12)), 1+rng.IntN(28), 0, 0, 0, 0, time.UTC)
 		if _, change := from.In(loc).ZoneBounds(); n%4 > 0 && !change.IsZero() {
 			from = change.Add(-time.Duration(rng.IntN(2*24*60)) * time.Minute)
 		}

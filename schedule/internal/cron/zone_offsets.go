@@ -91,7 +91,8 @@ type period struct {
 	last       bool // the period has no end
 }
 
-// periodAt returns the period that contains an instant.
+// periodAt returns the period that contains an instant. It ends after that instant, so a loop over periods always
+// advances. Consecutive periods may have the same offset.
 func (c *Expr) periodAt(at int64) period {
 	if c.zone != nil {
 		return c.zone.periodAt(at)
@@ -107,6 +108,12 @@ func (c *Expr) periodAt(at int64) period {
 
 	if !end.IsZero() {
 		p.end = end.Unix()
+	}
+
+	// After a zone's last listed transition, ZoneBounds ends every year after 365 days, so on the last day of a leap
+	// year it returns an end that isn't after t. The period really lasts until midnight UTC.
+	if !p.last && p.end <= at {
+		p.end = (FloorDiv(at, Day) + 1) * Day
 	}
 
 	return p

@@ -8,10 +8,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/zonetest"
 )
 
 // mustParseCrontab parses a valid crontab, by default named "ann" and in UTC.
@@ -182,6 +184,27 @@ func TestCrontabNamesIgnoreTrailingWhitespace(t *testing.T) {
 // Cron accepts all of these lines. Each either means the same here or gets a note. Package schedulecmd tests against
 // Debian's real cron; for cronie, the source is
 // https://github.com/cronie-crond/cronie/blob/master/src/entry.c.
+func TestCrontabNotesClockChangeAroundLeapYear(t *testing.T) {
+	berlin := zonetest.Embedded(t, "Europe/Berlin")
+	for name, now := range map[string]time.Time{
+		"a year before its end": time.Date(2028, 1, 15, 0, 0, 0, 0, time.UTC),
+		"after its last change": time.Date(2028, 11, 15, 0, 0, 0, 0, time.UTC),
+		"on its last day":       time.Date(2028, 12, 31, 12, 0, 0, 0, time.UTC),
+		"after 2038":            time.Date(2040, 11, 15, 0, 0, 0, 0, time.UTC),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(time.Until(now))
+
+				s := mustParseCrontab(t, "*/5 9 * * * x\n*/5 2 * * * x", Crontab{Location: berlin})
+
+				require.Len(t, s.Notes, 1)
+				assertPrefix(t, s.Notes[0], "ann:2: when the clocks change")
+			})
+		})
+	}
+}
+
 func TestCrontabAcceptsWhatCronAccepts(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)

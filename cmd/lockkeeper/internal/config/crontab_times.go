@@ -254,11 +254,18 @@ func (r *crontabReader) noteClockChange(times []string) {
 	hours := schedule.Cron("* "+times[1]+" * * *", time.UTC) // local times, written as UTC
 	at := time.Now().In(r.Location)
 	for limit := at.AddDate(1, 0, 0); ; {
-		_, before := at.Zone()
-		if _, at = at.ZoneBounds(); at.IsZero() || at.After(limit) {
+		_, end := at.ZoneBounds()
+		if end.IsZero() || end.After(limit) {
 			return
 		}
 
+		if !end.After(at) { // ZoneBounds may not advance on the last day of a leap year
+			at = at.Add(24 * time.Hour)
+			continue
+		}
+
+		_, before := at.Zone()
+		at = end
 		_, after := at.Zone()
 		from, to := time.Unix(at.Unix()+int64(min(before, after)), 0), time.Unix(at.Unix()+int64(max(before, after)), 0)
 		if hours.Next(from.Add(-time.Second)).Before(to) {
