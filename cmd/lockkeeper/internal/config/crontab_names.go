@@ -80,7 +80,13 @@ func (r *crontabReader) describeLines() {
 	}
 
 	for i, l := range r.jobLines {
-		program := programName(l.command)
+		program, offset := programName(l.command)
+		if program != unnamedProgram && isInsideValue(l.command, offset) {
+			r.number = l.number
+			r.note("this job's name contains part of a value in its command, and appears in logs and on the dashboard; " +
+				"if the value is a secret, set it on a NAME=value line of its own")
+		}
+
 		line := &CronLine{BaseName: program + "-" + shortHash(trimEnd(l.id)), Variables: make(map[string]string)}
 		for _, v := range jobs[i].Env {
 			name, _, _ := strings.Cut(v, "=")
@@ -125,21 +131,50 @@ func shortHash(text string) string {
 
 func trimEnd(line string) string { return strings.TrimRightFunc(line, unicode.IsSpace) }
 
-// programName returns a command's main program, sanitized for use in a job name.
-func programName(command string) string {
-	program := "job"
+// unnamedProgram stands for a program whose name has no usable characters.
+const unnamedProgram = "job"
+
+// programName returns a command's main program, sanitized for use in a job name, and the offset of the word that it
+// comes from. It ignores quoting, and must keep doing so, because hosts with different versions must agree on the name.
+func programName(command string) (program string, offset int) {
+	program = unnamedProgram
+	end := 0 // of the previous word
 	for _, part := range betweenCommands.Split(command, -1) {
-		words := slices.DeleteFunc(strings.Fields(part), notACommand.MatchString)
-		if len(words) == 0 {
+		first := ""
+		for word := range strings.FieldsSeq(part) {
+			start := end + strings.Index(command[end:], word)
+			end = start + len(word)
+			if first == "" && !notACommand.MatchString(word) {
+				first, offset = word, start
+			}
+		}
+
+		if first == "" {
 			continue
 		}
 
-		name := strings.Trim(notInName.ReplaceAllString(path.Base(words[0]), ""), ".-")
-		program = cmp.Or(name[:min(len(name), 40)], "job")
-		if !slices.Contains(setupCommands, words[0]) {
+		name := strings.Trim(notInName.ReplaceAllString(path.Base(first), ""), ".-")
+		program = cmp.Or(name[:min(len(name), 40)], unnamedProgram)
+		if !slices.Contains(setupCommands, first) {
 			break
 		}
 	}
 
-	return program
+	return program, offset
+}
+
+// literalSeparator matches a final character that separates words for programName, but not for the shell.
+var literalSeparator = regexp.MustCompile(`(?:\\.|[{}])$`)
+
+// isInsideValue reports whether the word that programName found at offset is really part of a literal value.
+func isInsideValue(command string, offset int) bool {
+	switch findUnclosed(command[:offset]) {
+	case "'", `"`:
+		return true
+	case "${": // a variable's name is harmless, but its default value isn't
+		expansion, _, _ := strings.Cut(command[offset:], "}")
+		return strings.ContainsAny(expansion, "-=+")
+	}
+
+	return literalSeparator.MatchString(command[:offset])
 }

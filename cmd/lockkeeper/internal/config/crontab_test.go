@@ -135,6 +135,45 @@ func TestCrontabJobNamesAreStable(t *testing.T) {
 	}
 }
 
+// The name itself must not change, because hosts with different versions identify the job by it.
+func TestCrontabWarnsIfJobIsNamedAfterValue(t *testing.T) {
+	for name, tt := range map[string]struct {
+		command, program string
+		wantWarning      bool
+	}{
+		"quoted semicolon":   {command: `PGPASSWORD='ab;SECRET' psql`, program: "SECRET", wantWarning: true},
+		"quoted space":       {command: `AUTH="Bearer SECRET" sync`, program: "SECRET", wantWarning: true},
+		"quoted parenthesis": {command: `cd / && A=1 B='a(SECRET' psql`, program: "SECRET", wantWarning: true},
+		"escaped semicolon":  {command: `A=ab\;SECRET psql`, program: "SECRET", wantWarning: true},
+		"escaped space":      {command: `A=ab\ SECRET psql`, program: "SECRET", wantWarning: true},
+		"unquoted brace":     {command: `A=ab{SECRET} psql`, program: "SECRET", wantWarning: true},
+		"export":             {command: `export A='ab&&SECRET'; psql`, program: "SECRET", wantWarning: true},
+		"default value":      {command: `A=${B:-SECRET} psql`, program: "B-SECRET", wantWarning: true},
+		"repeated word":      {command: `A=SECRET B='ab;SECRET' psql`, program: "SECRET", wantWarning: true},
+
+		"plain value":          {command: `A='SECRET' psql`, program: "psql"},
+		"final semicolon":      {command: `A='SECRET;' psql`, program: "job"},
+		"argument":             {command: `psql 'ab;SECRET'`, program: "psql"},
+		"quoted program":       {command: `"/opt/bin/psql" -l`, program: "psql"},
+		"variable":             {command: `A=${HOME} psql`, program: "HOME"},
+		"command substitution": {command: `A="$(cat /run/SECRET)" psql`, program: "cat"},
+		"command group":        {command: `cd /a\ b && { psql; }`, program: "psql"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := mustParseCrontab(t, "# backup\n@daily "+tt.command+"\n@daily x", Crontab{})
+
+			assertPrefix(t, s.Jobs[0].Name, tt.program+"-")
+			if !tt.wantWarning {
+				assert.Len(t, s.Notes, 0)
+				return
+			}
+			require.Len(t, s.Notes, 1)
+			assertPrefix(t, s.Notes[0], "ann:2: this job's name")
+			assert.NotContains(t, s.Notes[0], "SECRET")
+		})
+	}
+}
+
 // Identical lines are told apart by their variables, not their position. FormerName is the name in earlier releases.
 func TestCrontabNamesIdenticalLinesByVariables(t *testing.T) {
 	const berlin = "CRON_TZ=Europe/Berlin\n@daily x\n"
