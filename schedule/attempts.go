@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -236,7 +237,10 @@ func (r *runner) awaitRetry(leaseCtx context.Context, run *plannedRun) error {
 
 // callEnded calls Job.Ended, if the job has that function.
 func (r *runner) callEnded(t Tick, outcome Outcome, err error) {
-	if r.Ended != nil {
-		r.Ended(t, outcome, err)
+	if r.Ended == nil {
+		return
 	}
+
+	t.Output = io.Discard // the run's output is complete
+	r.Ended(t, outcome, err)
 }

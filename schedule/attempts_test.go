@@ -2,7 +2,9 @@ package schedule
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -197,5 +199,91 @@ func TestRetryStaysVisibleUntilClaimed(t *testing.T) {
 
 		assert.False(t, <-isRepeated, "before the first attempt")
 		assert.True(t, <-isRepeated, "before the second attempt")
+	})
+}
+
+func TestEndedMayWriteToOutput(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		job := runs.track("a", Job{Name: "report", When: Every(time.Minute), Leader: isLeader}, time.Second)
+		var written atomic.Int64
+		job.Ended = func(tick Tick, _ Outcome, _ error) {
+			n, err := fmt.Fprint(tick.Output, "bye")
+			assert.NoError(t, err)
+			written.Add(int64(n))
+		}
+		a := startProcess(t, server, "a", noSkew, job)
+		defer a.stop()
+
+		sleepUntil(90 * time.Second)
+
+		assert.Equal(t, written.Load(), int64(len("bye")))
+	})
+}
+
+func TestBlockedEndedStopsOnlyItsJob(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		report := Job{Name: "report", When: Every(time.Minute), Leader: isLeader, Timeout: 5 * time.Second}
+		unblock := make(chan struct{})
+		blocked := runs.track("a", report, time.Second)
+		blocked.Ended = func(Tick, Outcome, error) { <-unblock }
+		other := runs.track("other", Job{Name: "other", When: Every(200 * time.Second)}, time.Second)
+		sleepUntil(10 * time.Second)
+		a := startProcess(t, server, "a", noSkew, blocked, other)
+		time.Sleep(time.Second)
+		b := startProcess(t, server, "b", -time.Second, runs.track("b", report, time.Second), other)
+
+		sleepUntil(250 * time.Second)
+		b.stop()
+		a.cancel()
+		time.Sleep(time.Minute)
+
+		runs.assertNew(t, "a 1m0s@1m0s, other 3m20s@3m20s")
+		assert.Equal(t, len(a.done), 0, "Run must wait for Ended")
+		close(unblock)
+		a.stop()
+	})
+}
+
+// A nilSafeError has a message even if it is a nil pointer.
+type nilSafeError struct{}
+
+func (*nilSafeError) Error() string { return "no details" }
+
+func TestTypedNilErrorFailsTheRun(t *testing.T) {
+	var typedNil *fs.PathError
+	for name, tt := range map[string]struct {
+		err  error
+		want string
+	}{
+		"returned":          {err: typedNil, want: "Run returned an error of type *fs.PathError that panics"},
+		"wrapped":           {err: fmt.Errorf("open: %w", typedNil), want: "is or wraps a nil pointer"},
+		"joined":            {err: errors.Join(errNoDisk, typedNil), want: "is or wraps a nil pointer"},
+		"methods allow nil": {err: (*nilSafeError)(nil), want: "no details"},
+	} {
+		runCase(t, name, func(t *testing.T, server *fakeServer, _ *runLog) {
+			job := Job{Name: "report", When: Every(time.Minute), Run: func(context.Context, Tick) error { return tt.err }}
+			a := startProcess(t, server, "a", noSkew, job)
+			defer a.stop()
+
+			sleepUntil(90 * time.Second)
+
+			latest := jobStatus(t, a.scheduler).Latest
+			require.NotEqual(t, latest, nil)
+			assert.Equal(t, latest.Outcome, Failed)
+			assert.Contains(t, latest.Error, tt.want)
+		})
+	}
+}
+
+func TestTypedNilErrorFromAbleLeavesJobToOthers(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		job := runs.track("a", Job{Name: "report", When: Every(time.Minute)}, time.Second)
+		job.Able = func() error { return (*fs.PathError)(nil) }
+		a := startProcess(t, server, "a", noSkew, job)
+		defer a.stop()
+
+		sleepUntil(90 * time.Second)
+
+		assert.Equal(t, jobStatus(t, a.scheduler).Latest, nil)
 	})
 }

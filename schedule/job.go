@@ -60,8 +60,8 @@ type Job struct {
 	// The context is canceled before the job can run elsewhere, when Timeout or MaxHold expires, when the
 	// scheduler shuts down, and by Scheduler.Stop. In the last case, its cause matches ErrStopped.
 	//
-	// A panic counts as a failure. An error that wraps ErrDone counts as a success, and is recorded in the
-	// history.
+	// A panic counts as a failure, and so does a nil pointer of an error type. An error that wraps ErrDone counts
+	// as a success, and is recorded in the history.
 	Run func(ctx context.Context, t Tick) error
 
 	// Able is an optional readiness check. It returns an error if this scheduler can't currently run the job,
@@ -112,8 +112,12 @@ type Job struct {
 	Retries    int
 	RetryPause time.Duration
 
-	// Ended is an optional callback that receives a run's outcome after its final attempt. It blocks the job
-	// until it returns.
+	// Ended is an optional callback that receives a run's outcome after its final attempt. Writes to
+	// Tick.Output are discarded.
+	//
+	// Ended is called synchronously and has no timeout, so give its I/O a deadline. Until it returns, the scheduler
+	// keeps renewing the job's lock, so the job runs on no host, and Scheduler.Run does not return. Other jobs are
+	// unaffected. If the outcome is Hanging, or this scheduler has lost the lock, other hosts can run the job.
 	//
 	// If a leader job's outcome is Stopped or Lost, the next leader reruns the tick or runs a later one instead,
 	// unless err matches ErrStopped or ErrNotRepeated.

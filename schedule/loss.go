@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -162,7 +161,7 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 
 	attempts, outcome, problem := describeLoss(found, lost)
 	r.cfg.Logger.Error("a run was lost and will not be rerun", "schedule", r.cfg.Name, "job", r.Name, "scheduled", lost.Scheduled(), "error", problem)
-	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease, Output: io.Discard}
+	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease}
 	r.callEnded(t, outcome, notRepeatedError{problem})
 	return nil
 }

@@ -147,7 +147,7 @@ func (r *runner) isAble() bool {
 	}
 
 	why := ""
-	if err := r.Able(); err != nil {
+	if err := usableError("Able", r.Able()); err != nil {
 		why = err.Error()
 	}
 

@@ -321,7 +321,25 @@ func (r *runner) call(ctx context.Context, t Tick, done chan<- error) {
 		done <- err
 	}()
 
-	err = r.Run(ctx, t)
+	err = usableError("Run", r.Run(ctx, t))
+}
+
+// usableError returns the error that a job's function has returned, or a description of it if its methods panic. That
+// is typical of a nil pointer, which is a non-nil error.
+func usableError(function string, err error) (usable error) {
+	if err == nil {
+		return nil
+	}
+
+	defer func() {
+		if p := recover(); p != nil {
+			usable = fmt.Errorf("%s returned an error of type %T that panics (%v); if it is or wraps a nil pointer, return a literal nil instead", function, err, p)
+		}
+	}()
+
+	_ = err.Error()
+	_ = errors.Is(err, errGoexit) // matches nothing, so it visits every wrapped error
+	return err
 }
 
 // outcomeOf returns the outcome of a run that returned err.
