@@ -29,6 +29,16 @@
 // A redis.Ring is also supported, but don't change its shards with SetAddrs. While a shard is down,
 // requests for its keys fail, because its locks would appear free on any other shard.
 //
+// # Key prefixes
+//
+// To give your locks a namespace, set lockkeeper.Config.Prefix rather than rewriting keys in a hook. If
+// a hook rewrites some requests differently from others, a lock has two keys and can have two holders.
+// A hook that rewrites keys must therefore:
+//
+//   - Treat single commands and pipelines alike.
+//   - Not depend on the context, such as on a tenant ID in it. A request that serves several calls has
+//     the context values of only one of them, and some requests have none.
+//
 // # Failover
 //
 // When the address points to a new server or a cluster promotes a new primary, the Conn makes go-redis

@@ -116,3 +116,39 @@ func TestClosedConnectionIsNotAClosedClient(t *testing.T) {
 
 	assert.Equal[any](t, got, int64(1), err)
 }
+
+// A keyPrefixer is a hook that rewrites the key of a single command in place.
+type keyPrefixer struct{}
+
+func (keyPrefixer) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (keyPrefixer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (keyPrefixer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	const firstKey = 3 // after EVAL, the script and the number of keys
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if args := cmd.Args(); cmd.Name() == "eval" && len(args) > firstKey {
+			args[firstKey] = "shop:" + args[firstKey].(string)
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestResentRequestIsRewrittenOnce(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	for name, args := range map[string][]string{"no arguments": nil, "many arguments": make([]string, 50)} {
+		t.Run(name, func(t *testing.T) {
+			rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
+			defer rdb.Close()
+			rdb.AddHook(keyPrefixer{})
+			rdb.AddHook(new(closedOnce))
+
+			got, err := goredisconn.New(rdb).Eval(t.Context(), "return KEYS[1]", []string{"orders"}, args)
+
+			assert.Equal[any](t, got, "shop:orders", err)
+		})
+	}
+}

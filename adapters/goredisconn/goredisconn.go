@@ -3,6 +3,7 @@ package goredisconn
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -237,6 +238,10 @@ func (c *Conn) handleFailure(b *breaker.Breaker, key string, err error) error {
 
 // sendRequest sends a request that its breaker has admitted.
 func sendRequest(ctx context.Context, r *request) (any, error) {
+	// A hook may rewrite the command in place, for example to prefix its keys, so a retry needs the original words.
+	var fewWords [len(r.fewWords)]any
+	words := append(fewWords[:0], r.Args()...)
+
 	c := r.conn
 	err := c.process(ctx, r)
 	if err == nil {
@@ -245,6 +250,7 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 
 	// ErrClosed can also mean that a node has left the cluster, or that a failover has closed a new connection.
 	if err == redis.ErrClosed || err != nil && c.replaced(ctx, r.key, err) {
+		r = &request{Cmd: redis.NewCmd(ctx, slices.Clone(words)...), conn: c, key: r.key, isPing: r.isPing}
 		err = c.process(ctx, r)
 	}
 
