@@ -28,6 +28,9 @@
 // interval jobs whose hosts started at different times. As long as one process keeps running, the job
 // runs in every interval.
 //
+// A run started with RunNow looks like a tick to the other processes, so they usually leave the next
+// tick to the process that ran it.
+//
 // # Limitations
 //
 //   - gocron doesn't stop a job that loses its lock, so it can overlap the next run. Use [Locker.Task]

@@ -110,6 +110,31 @@ func TestHostWithLateClockDoesNotRepeatJob(t *testing.T) {
 	})
 }
 
+// After RunNow, only the host that ran the job accepts the next tick. It must find the lock free at every step of a
+// host that declines.
+func TestDecliningHostDoesNotBlockTickAfterRunNow(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		manual, other := newHost(t, server), newHost(t, server)
+		time.Sleep(time.Minute)
+		require.NoError(t, other.tick())
+		require.ErrorIs(t, manual.tick(), lockkeeper.ErrHeld)
+		time.Sleep(30 * time.Second)
+		require.NoError(t, manual.tick(), "the manual run")
+		time.Sleep(30 * time.Second)
+
+		server.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+			reply, err := run()
+			_, isHeld := server.Get("lockkeeper:" + lockName("report"))
+			assert.False(t, isHeld, "the declining host holds the lock after", call.Script)
+			return reply, err
+		})
+		assert.ErrorIs(t, other.tick(), lockkeeper.ErrHeld)
+		server.SetHook(nil)
+
+		assert.NoError(t, manual.tick())
+	})
+}
+
 // Hosts join and leave at random, and their clocks differ by up to 3 s. The job must run once per scheduled time.
 func TestChangingFleetRunsEachTickOnce(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
@@ -225,9 +250,9 @@ func TestTaskDoesNotRunWithoutItsLock(t *testing.T) {
 func TestJobRunsIfRedisRecordedItButReplyWasLost(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		lost := false
-		server.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+		server.SetHook(func(_ context.Context, _ lockkeepertest.Call, run func() (any, error)) (any, error) {
 			reply, err := run()
-			if call.Script == "tick" && !lost {
+			if isRecorded := server.TTL("lockkeeper:gocron:{report}:last") > 0; isRecorded && !lost {
 				lost = true
 				return nil, errors.New("connection reset")
 			}

@@ -71,13 +71,19 @@ func NewLocker(locks *lockkeeper.Client, options ...lockkeeper.Option) *Locker {
 // [gocron.AfterLockError] listeners.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	since := l.due(job, time.Now())
-	name := lockName(job)
-	lease, err := l.locks.Mutex(name, l.options...).Try(ctx)
+
+	// A process that will decline the tick must not acquire the lock, even briefly, or the one that would run the tick
+	// could find it held. Any other error is left to Try and begin, which decide.
+	if err := l.checkTick(ctx, job, since, onlyCheck); errors.Is(err, lockkeeper.ErrHeld) {
+		return nil, fmt.Errorf("gocronlock: job %q: %w", job, err)
+	}
+
+	lease, err := l.locks.Mutex(lockName(job), l.options...).Try(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := l.begin(ctx, lease, since); err != nil {
+	if err := l.begin(ctx, job, lease, since); err != nil {
 		_ = lease.Release(ctx) // if this fails, the lock expires
 		return nil, fmt.Errorf("gocronlock: job %q: %w", job, err)
 	}
@@ -117,24 +123,16 @@ func (l *Locker) due(job string, now time.Time) time.Duration {
 
 // begin records the start of a run, unless another process has already run the tick. If Redis doesn't respond, it
 // retries for as long as it holds the lock, so that the tick isn't lost.
-func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.Duration) error {
+func (l *Locker) begin(ctx context.Context, job string, lease *lockkeeper.Lease, since time.Duration) error {
 	ctx, cancel := lease.Bind(ctx)
 	defer cancel()
 
-	keys := []string{l.locks.Prefix() + lease.Name() + ":last"}
-	args := []string{l.id, millis(since), millis(retention)}
 	for {
-		reply, err := l.runTickScript(ctx, keys, args)
-		ago, ok := reply.(int64)
-		var refused *lockkeeper.ReplyError
+		err := l.checkTick(ctx, job, since, recordRun)
 		switch {
-		case err == nil && !ok:
-			return fmt.Errorf("unexpected reply from Redis: %v", reply)
-		case err == nil && ago >= 0:
-			return fmt.Errorf("another process started this tick %s ago: %w", time.Duration(ago)*time.Millisecond, lockkeeper.ErrHeld)
 		case err == nil:
 			return lease.Err()
-		case errors.As(err, &refused):
+		case errors.Is(err, lockkeeper.ErrHeld), errors.Is(err, errUnexpectedReply), errors.As(err, new(*lockkeeper.ReplyError)):
 			return err
 		}
 
@@ -146,11 +144,35 @@ func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.
 	}
 }
 
-func (l *Locker) runTickScript(ctx context.Context, keys, args []string) (any, error) {
+// A tickMode says what lua/tick.lua does if the tick hasn't run yet.
+type tickMode string
+
+const (
+	onlyCheck tickMode = "check"
+	recordRun tickMode = "record" // requires the job's lock
+)
+
+var errUnexpectedReply = errors.New("unexpected reply from Redis")
+
+// checkTick returns an error that matches [lockkeeper.ErrHeld] if another process has already run the tick.
+func (l *Locker) checkTick(ctx context.Context, job string, since time.Duration, mode tickMode) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	return tickScript.Run(ctx, l.locks.Conn(), &l.shebang, keys, args)
+	keys := []string{l.locks.Prefix() + lockName(job) + ":last"}
+	args := []string{l.id, millis(since), millis(retention), string(mode)}
+	reply, err := tickScript.Run(ctx, l.locks.Conn(), &l.shebang, keys, args)
+	ago, ok := reply.(int64)
+	switch {
+	case err != nil:
+		return err
+	case !ok:
+		return fmt.Errorf("%w: %v", errUnexpectedReply, reply)
+	case ago >= 0:
+		return fmt.Errorf("another process started this tick %s ago: %w", time.Duration(ago)*time.Millisecond, lockkeeper.ErrHeld)
+	}
+
+	return nil
 }
 
 // A hold implements gocron.Lock for one run.

@@ -1,4 +1,4 @@
--- tick: record that the holder of a job's lock is starting a run, unless another process already ran this tick.
+-- tick: check whether another process already ran this tick, and if not, optionally record that the caller starts it.
 -- flags:
 --
 -- gocron doesn't say which tick is due. A run counts as the current tick if it started within the last nine tenths of
@@ -6,10 +6,11 @@
 -- a tenth. The caller's own runs never count, so a retry is safe.
 --
 -- Replies:
---   -1      the caller must run the job
+--   -1      no other process has started this tick
 --   AGE_MS  another process started this tick that long ago
 local lastRunKey = KEYS[1] -- hash: by = process ID, at = Unix time in ms
 local processID, sincePreviousTickMs, ttlMs = ARGV[1], ARGV[2], ARGV[3]
+local mode = ARGV[4] -- 'check', or 'record' if the caller holds the job's lock
 
 local time = redis.call('TIME')
 local nowMs = tonumber(time[1] .. string.sub('000000' .. time[2], -6, -4))
@@ -23,6 +24,8 @@ if lastRunBy and lastRunBy ~= processID then
   end
 end
 
-redis.call('HSET', lastRunKey, 'by', processID, 'at', string.format('%.0f', nowMs))
-redis.call('PEXPIRE', lastRunKey, ttlMs)
+if mode == 'record' then
+  redis.call('HSET', lastRunKey, 'by', processID, 'at', string.format('%.0f', nowMs))
+  redis.call('PEXPIRE', lastRunKey, ttlMs)
+end
 return -1
