@@ -2,6 +2,7 @@ package lockproto_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,6 +27,40 @@ func TestPauseKeyIsInTheSlotOfItsLock(t *testing.T) {
 
 var pauseOnOneServer = lockproto.Settings{
 	Prefix: "p:", FenceTTL: time.Hour, FailoverPause: time.Hour, HasOneAddress: true,
+}
+
+// Any end other than 0 would lie in the future again if the server's clock were set back far enough.
+func TestEndedPauseIsStoredAsZero(t *testing.T) {
+	s := startRedis(t)
+	pausing := lockproto.Load(pauseOnOneServer)
+	acquire := func(key string) lockproto.Outcome {
+		request := lockproto.Acquire{Keys: mutex(key), Owner: ann, TTL: hour}.Encode(pausing)
+		return must(lockproto.ReadAcquire(s.send(request), mutex(key))).Outcome
+	}
+	require.Equal(t, acquire("p:a"), lockproto.Paused)
+	record := s.Do(t, "GET", pausing.FirstPauseKey()).(string)
+	serverIDs := record[:strings.LastIndexByte(record, ':')]
+	s.Do(t, "SET", pausing.FirstPauseKey(), record[:len(record)-1]) // without its last digit, the end is in the past
+
+	assert.Equal(t, acquire("p:a"), lockproto.Granted)
+
+	assert.Equal[any](t, s.Do(t, "GET", pausing.FirstPauseKey()), serverIDs+":0")
+	assert.Equal(t, acquire("p:b"), lockproto.Granted)
+}
+
+// Locks with different settings share the pause key.
+func TestShortPauseDoesNotShortenRunningPause(t *testing.T) {
+	s := startRedis(t)
+	short := pauseOnOneServer
+	short.FailoverPause = time.Millisecond
+	long := lockproto.Load(pauseOnOneServer)
+	s.send(lockproto.Acquire{Keys: mutex("p:a"), Owner: ann, TTL: hour}.Encode(long))
+	record := s.Do(t, "GET", long.FirstPauseKey())
+
+	reply := s.send(lockproto.Acquire{Keys: mutex("p:b"), Owner: bob, TTL: hour}.Encode(lockproto.Load(short)))
+
+	assert.Equal(t, must(lockproto.ReadAcquire(reply, mutex("p:b"))).Outcome, lockproto.Paused)
+	assert.Equal(t, s.Do(t, "GET", long.FirstPauseKey()), record)
 }
 
 func TestBatchRespectsThePause(t *testing.T) {

@@ -6,7 +6,8 @@
 --   RUN_ID           identifies the Redis process
 --   REPLICATION_ID   identifies the data set, and changes on a restart or promotion. It is empty if a hosted service
 --                    hides it. Releases up to 0.5 treat such a record as missing, and never pause on that service.
---   PAUSE_END        server time in microseconds
+--   PAUSE_END        server time in microseconds, or 0 once a script has seen the pause end, so that setting the clock
+--                    back can't revive it. Locks with different settings share it, so it is never shortened.
 
 -- updateFailoverPause starts a pause if the server has changed. It returns the milliseconds for which no lock may be
 -- granted, or nil. If it fails, its second result is an error reply.
@@ -22,6 +23,10 @@ local function updateFailoverPause(pauseKey, now)
   local function recordServer(key, startPause)
     local oldRunId, oldReplicationId, oldEnd = string.match(redis.call('GET', key) or '', '^(%x*):(%x*):(%d+)$')
     local pauseEnd = tonumber(oldEnd or 0)
+    if pauseEnd > 0 and pauseEnd <= tonumber(now) then
+      pauseEnd = 0
+      redis.pcall('SET', key, oldRunId .. ':' .. oldReplicationId .. ':0') -- if this fails, the next script tries again
+    end
     if oldReplicationId == replicationId and replicationId ~= '' then
       return pauseEnd
     end
