@@ -43,6 +43,7 @@ type Command struct {
 
 	// KillDeadline, if it is not nil, is called when ctx is canceled, and returns the time by which the group must
 	// be killed. That may cut the grace period short, or already be past, for example after the host was suspended.
+	// It is also called before this process suspends itself, and the group is killed unless we resume by that time.
 	KillDeadline func() time.Time
 
 	// Interrupted, if it is not nil, is called when ctx is canceled before the group has exited. A later cancellation,
@@ -252,14 +253,11 @@ func (s *supervisor) supervise(ctx context.Context) (code int) {
 		case sig := <-s.Signals:
 			s.forwardSignal(sig)
 			continue
-		case sig := <-s.group.keys:
-			s.group.signal(sig)
+		case <-s.group.keys:
+			s.handleCtrlZ(ctx)
 			continue
 		case sig := <-s.group.halted:
-			if !s.terminating { // otherwise it is killed after the grace period
-				s.group.handleStop(sig, func() bool { return ctx.Err() != nil })
-			}
-
+			s.handleStop(ctx, sig)
 			continue
 		case <-s.kill:
 			s.killed = true

@@ -439,3 +439,34 @@ func TestDetachedOrphanSurvivesAndIsReaped(t *testing.T) {
 		return syscall.Kill(orphan, 0) == syscall.ESRCH
 	})
 }
+
+// The filter stays in the command's process group, but its parent is the daemon, which never reaps it.
+func TestRunDoesNotWaitForZombies(t *testing.T) {
+	requireLinuxProgram(t, "setsid")
+	for name, tt := range map[string]struct {
+		filter string
+		grace  time.Duration
+	}{
+		"exits on SIGTERM": {filter: "sleep 600", grace: time.Hour},
+		"ignores SIGTERM":  {filter: "trap '' TERM; sleep 600", grace: shortGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			path, readPID := newPIDPipe(t)
+			detached, _ := newPIDPipe(t)
+			pids := make(chan int, 1)
+			go func() { pids <- readPID() }()
+			const script = `(%s & exec setsid sh -c 'exec sleep 600 >%s') & echo $! >%s; : <%[2]s; exit 5`
+			command := shell(fmt.Sprintf(script, tt.filter, detached, path), nil)
+			command.Grace = tt.grace
+
+			code, err := command.Run(t.Context())
+
+			assert.Equal(t, code, 5)
+			assert.NoError(t, err)
+			daemon := <-pids
+			require.True(t, isRunning(daemon), "the daemon must outlive the command")
+			_ = syscall.Kill(daemon, syscall.SIGKILL)
+		})
+	}
+}

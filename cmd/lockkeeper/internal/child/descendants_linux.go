@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -31,6 +32,46 @@ func (g *group) names() (names []string) {
 	}
 
 	return names
+}
+
+// hasOnlyZombies reports whether the process group has members, and all of them have exited. They stay in the group if
+// their parent is a daemon that doesn't reap them.
+func (g *group) hasOnlyZombies() bool {
+	if ourSession() < 0 {
+		return false
+	}
+
+	// A scan misses the child of a process that forks and exits during it, so a second one must agree.
+	members := g.members()
+	isRunning := func(p process) bool { return !p.exited }
+	return len(members) > 0 && !slices.ContainsFunc(members, isRunning) && slices.Equal(members, g.members())
+}
+
+// members returns the processes in the process group, whoever their parents are.
+func (g *group) members() (members []process) {
+	for _, pid := range idsIn("/proc") {
+		if group, _ := unix.Getpgid(pid); group != g.id { // much cheaper than reading the process
+			continue
+		}
+
+		if p, ok := readProcess(pid); ok {
+			members = append(members, p)
+		}
+	}
+
+	return members
+}
+
+// mayHandleCtrlZ reports whether a member of the process group overrides the default action of SIGTSTP, or that is
+// unknown.
+func (g *group) mayHandleCtrlZ() bool {
+	return ourSession() < 0 || slices.ContainsFunc(g.members(), func(p process) bool { return p.handlesCtrlZ })
+}
+
+// isStopped reports whether a signal has stopped the command.
+func (g *group) isStopped() bool {
+	p, _ := readProcess(g.id)
+	return p.stopped
 }
 
 // reap reaps adopted processes that have exited. It skips members of our own process group and group leaders in our
@@ -70,6 +111,8 @@ type process struct {
 	name                       string
 	id, parent, group, session int
 	exited                     bool // a zombie: exited, but not yet reaped
+	stopped                    bool // by a signal
+	handlesCtrlZ               bool // it blocks, ignores or catches SIGTSTP
 	envSize                    int  // in bytes, or -1 if it is unknown, as during an exec
 }
 
@@ -286,8 +329,24 @@ func parseStat(line string) (p process, ok bool) {
 
 	// The main thread can be a zombie while other threads are still running.
 	p.exited = strings.Contains("ZXx", fields[0]) && (fields[threads] == "0" || fields[threads] == "1")
+	p.stopped = fields[0] == "T"
+	p.handlesCtrlZ = !p.exited && overridesSignal(fields, syscall.SIGTSTP)
 	p.envSize = parseEnvSize(fields)
 	return p, err == nil && ferr == nil
+}
+
+// overridesSignal reports whether a process blocks, ignores or catches a signal, given the fields that follow the name
+// in /proc/*/stat.
+func overridesSignal(fields []string, sig syscall.Signal) bool {
+	const blocked, ignored, caught = 29, 30, 31
+	if len(fields) <= caught {
+		return false
+	}
+
+	return slices.ContainsFunc([]int{blocked, ignored, caught}, func(field int) bool {
+		mask, _ := strconv.ParseUint(fields[field], 10, 64)
+		return mask&(1<<(sig-1)) != 0
+	})
 }
 
 // parseEnvSize returns process.envSize, given the fields that follow the name in /proc/*/stat.

@@ -21,3 +21,8 @@ func ourSession() int { return -1 }
 func (*group) others() []int { return nil }
 
 func (*group) noteSessions() {}
+
+// hasOnlyZombies and isStopped return false, and mayHandleCtrlZ true, because process states are only read on Linux.
+func (*group) hasOnlyZombies() bool { return false }
+func (*group) isStopped() bool      { return false }
+func (*group) mayHandleCtrlZ() bool { return true }

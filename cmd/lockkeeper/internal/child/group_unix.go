@@ -101,6 +101,9 @@ func (g *group) wait(options int) {
 		case status.Stopped():
 			g.halted <- status.StopSignal()
 			continue
+		case status.Continued(): // how package syscall reports SIGSTOP on macOS and BSD
+			g.halted <- syscall.SIGSTOP
+			continue
 		case status.Signaled():
 			g.exited <- 128 + int(status.Signal())
 		default:
@@ -109,12 +112,6 @@ func (g *group) wait(options int) {
 
 		return
 	}
-}
-
-// handleStop handles the suspension of the command. isCanceled reports whether it must be killed rather than
-// resumed.
-func (g *group) handleStop(sig syscall.Signal, isCanceled func() bool) {
-	g.terminal.handleStop(g, sig, isCanceled)
 }
 
 // includeDetached extends termination to the command's descendants in other sessions.
@@ -129,7 +126,9 @@ func (g *group) gone() bool {
 			continue
 		}
 
-		return syscall.Kill(-g.id, 0) == syscall.ESRCH && len(g.others()) == 0
+		hasRunningChild := err == nil
+		isEmpty := syscall.Kill(-g.id, 0) == syscall.ESRCH || !hasRunningChild && g.hasOnlyZombies()
+		return isEmpty && len(g.others()) == 0
 	}
 }
 

@@ -1,6 +1,7 @@
 package child
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -133,7 +134,9 @@ func (g *group) gone() bool {
 func (g *group) includeDetached() {}
 func (g *group) noteSessions()    {}
 
-func (g *group) handleStop(syscall.Signal, func() bool) {}
+// handleStop and handleCtrlZ are never called, because Windows has no job control.
+func (*supervisor) handleStop(context.Context, syscall.Signal) {}
+func (*supervisor) handleCtrlZ(context.Context)                {}
 
 // release does nothing, because a job can't outlive this process.
 func (g *group) release() {}

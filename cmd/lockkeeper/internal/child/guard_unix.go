@@ -3,10 +3,13 @@
 package child
 
 import (
+	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"strconv"
 	"syscall"
+	"time"
 )
 
 // A guard kills a command and its descendants if this process dies first. It is a shell that reads from a pipe,
@@ -73,4 +76,28 @@ func (g *guard) dismiss() {
 	g.send("ended")
 	_ = g.pipe.Close()
 	_ = g.cmd.Wait()
+}
+
+// killLaterScript takes a delay in seconds, followed by the targets. If its parent has died in the meantime, the guard
+// has killed them, and their IDs may have been reused.
+const killLaterScript = `sleep "$1" && shift && kill -0 "$PPID" && kill -9 "$@"`
+
+// killLater kills processes at the given time, even if this process is suspended then. A negative target is a process
+// group. It does nothing if there is no shell. The caller must call cancel.
+func killLater(at time.Time, targets []int) (cancel func()) {
+	cmd := exec.Command("/bin/sh", "-c", killLaterScript, "timer", fmt.Sprintf("%.3f", max(0, time.Until(at).Seconds())))
+	for _, target := range targets {
+		cmd.Args = append(cmd.Args, strconv.Itoa(target))
+	}
+
+	cmd.Env, cmd.Dir = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}, "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that it isn't suspended with us
+	if err := cmd.Start(); err != nil {
+		return func() {}
+	}
+
+	return func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		_ = cmd.Wait()
+	}
 }

@@ -3,6 +3,7 @@
 package child
 
 import (
+	"context"
 	"os"
 	"os/signal"
 	"syscall"
@@ -19,6 +20,8 @@ type terminal struct {
 	modes *term.State    // the original modes, to be restored
 	ours  int            // our process group
 	stops chan os.Signal // receives Ctrl-Z while we are in the foreground
+
+	wasPaused bool // the command's latest stop was a SIGSTOP that didn't suspend this process
 }
 
 // openTerminal returns nil if there is no controlling terminal, as under cron.
@@ -86,25 +89,40 @@ func (t *terminal) close(group, code int) {
 // has no effect, there is no shell that could resume the process.
 const signalDelay = 100 * time.Millisecond
 
-// handleStop handles the suspension of the command. isCanceled reports whether it must be killed rather than
-// resumed.
-func (t *terminal) handleStop(g *group, sig syscall.Signal, isCanceled func() bool) {
+// handleCtrlZ forwards a Ctrl-Z that this process has received instead of the command.
+func (s *supervisor) handleCtrlZ(ctx context.Context) {
+	isPaused := s.group.terminal.wasPaused && s.group.isStopped()
+	s.group.signal(syscall.SIGTSTP)
+	if isPaused { // it can't stop a second time
+		s.handleStop(ctx, syscall.SIGTSTP)
+	}
+}
+
+// handleStop reacts to the signal that has stopped the command.
+func (s *supervisor) handleStop(ctx context.Context, sig syscall.Signal) {
+	if s.terminating { // it is killed after the grace period
+		return
+	}
+
+	// A SIGSTOP usually comes from an operator or a tool that will resume only the command, so keep supervising it,
+	// and take over the keyboard. However, a program that handles Ctrl-Z may use SIGSTOP to suspend itself.
+	g, t := s.group, s.group.terminal
+	t.wasPaused = sig == syscall.SIGSTOP && !g.mayHandleCtrlZ()
+	if t.wasPaused {
+		t.pass(g.id, t.ours)
+		return
+	}
+
 	needsTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	if needsTerminal && (t.foreground() == g.id || t.pass(t.ours, g.id)) {
 		g.signal(syscall.SIGCONT)
 		return
 	}
 
-	// Either the user pressed Ctrl-Z, or we are in the background. Suspend our whole group, including any calling
-	// script, as the shell expects. Use SIGTTIN because we catch SIGTSTP.
-	for _, pid := range g.others() { // the terminal doesn't stop these, and we can't supervise them while suspended
-		_ = syscall.Kill(pid, syscall.SIGSTOP)
-	}
-
+	// Either the user pressed Ctrl-Z, or we are in the background.
 	had := t.pass(g.id, t.ours)
-	_ = syscall.Kill(0, syscall.SIGTTIN)
-	time.Sleep(signalDelay)
-	if isCanceled() {
+	s.suspend()
+	if ctx.Err() != nil {
 		g.includeDetached()
 		g.kill() // before it does anything more
 		return
@@ -115,6 +133,23 @@ func (t *terminal) handleStop(g *group, sig syscall.Signal, isCanceled func() bo
 	}
 
 	g.signal(syscall.SIGCONT)
+}
+
+// suspend stops our whole process group, including any calling script, as the shell expects. It returns when we are
+// resumed.
+func (s *supervisor) suspend() {
+	others := s.group.others()
+	for _, pid := range others { // the terminal doesn't stop these, and we can't supervise them while suspended
+		_ = syscall.Kill(pid, syscall.SIGSTOP)
+	}
+
+	if s.KillDeadline != nil { // someone may resume the command without us
+		cancel := killLater(s.KillDeadline(), append(others, -s.group.id))
+		defer cancel()
+	}
+
+	_ = syscall.Kill(0, syscall.SIGTTIN) // not SIGTSTP, which we catch
+	time.Sleep(signalDelay)
 }
 
 // Interrupt kills this process with SIGINT. Call it after Ctrl-C has killed a command, so that the calling shell
