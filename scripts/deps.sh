@@ -220,7 +220,7 @@ conda_create() {
 }
 
 # install_from_conda NAME FOLDER PACKAGE... installs a server from conda-forge where the tests look for it, without
-# root. Debian has no MySQL, and older versions of the others. Each is optional: its tests are skipped without it.
+# root. Debian has no MySQL, and older versions of the others. If that fails, it only says so.
 install_from_conda() {
 	local name=$1 cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder output
 	folder=$cache/lockkeeper-tests/$2
@@ -272,6 +272,9 @@ install_server() {
 install_conda_servers() {
 	if [[ -z ${LOCKKEEPER_MYSQLD:-} ]]; then
 		install_from_conda MySQL mysql mysql-server=9.6 mysql-client=9.6
+		if [[ ${CI:-} == true && ! -x ${XDG_CACHE_HOME:-${HOME:-}/.cache}/lockkeeper-tests/mysql/bin/mysqld ]]; then
+			fail "CI must run the tests on MySQL: install micromamba, or set LOCKKEEPER_MYSQLD"
+		fi
 	fi
 	install_from_conda "Redis from conda-forge" redis redis-server
 	install_from_conda Valkey valkey valkey-server

@@ -49,8 +49,8 @@ jobs:
           persist-credentials: false
       - name: Let git use the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory '*'
-      - name: Install micromamba, which installs the server versions
-        if: startsWith(matrix.target, 'test-versions')
+      - name: Install micromamba, which installs MySQL and other server versions
+        if: startsWith(matrix.target, 'test-')
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

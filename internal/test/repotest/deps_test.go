@@ -26,6 +26,8 @@ func TestDepsReportsMissingServersWithoutApt(t *testing.T) {
 			wantOutput: "mariadb-server\n  Homebrew:"},
 		{name: "CI requires every database", hasRedis: true, ci: "true",
 			wantCode: 1, wantOutput: "mariadb-server\n  Homebrew:"},
+		{name: "the full suite in CI requires MySQL", hasRedis: true, ci: "true", args: []string{"others"},
+			wantCode: 1, wantOutput: "CI must run the tests on MySQL"},
 		{name: "Redis is required", wantCode: 1, wantOutput: "apt-get install --no-install-recommends redis-server"},
 	}
 	for _, tt := range tests {

@@ -33,6 +33,5 @@
 //   - Galera: libgalera_smm.so, where Linux distributions install it.
 //
 // If a server isn't installed, its tests are skipped. With CI=true they fail instead, so that CI can't pass without
-// running them; only MySQL remains optional. -short skips the Galera tests, and the MySQL tests unless
-// LOCKKEEPER_MYSQLD is set.
+// running them. -short skips the Galera tests, and the MySQL tests unless LOCKKEEPER_MYSQLD is set.
 package sqltest

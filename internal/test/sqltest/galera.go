@@ -20,7 +20,7 @@ func StartGalera(tb testing.TB, nodes int) []*Server {
 	testcost.Long(tb, "the tests on Galera")
 	cluster, err := runGalera(tb.Context(), nodes)
 	if err != nil {
-		skipOrFail(tb, MariaDB, err)
+		skipOrFail(tb, err)
 	}
 
 	for _, s := range cluster {

@@ -27,7 +27,7 @@ func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string
 	testcost.Long(tb, "PgBouncer")
 	bouncer := findExecutable("/usr/sbin/pgbouncer", "pgbouncer")
 	if _, err := exec.LookPath(bouncer); err != nil {
-		skipOrFail(tb, Postgres, fmt.Errorf("%w: pgbouncer, which make deps-all installs", ErrNotInstalled))
+		skipOrFail(tb, fmt.Errorf("%w: pgbouncer, which make deps-all installs", ErrNotInstalled))
 	}
 
 	var ports reservations

@@ -217,7 +217,7 @@ func Start(tb testing.TB, kind Kind, opts ...Option) *Server {
 	skipIfShort(tb, kind)
 	s, err := Run(tb.Context(), kind, opts...)
 	if err != nil {
-		skipOrFail(tb, kind, err)
+		skipOrFail(tb, err)
 	}
 
 	closeAfter(tb, s)
@@ -237,10 +237,10 @@ func closeAfter(tb testing.TB, s *Server) {
 	})
 }
 
-// skipOrFail skips the test if an optional server isn't installed, and otherwise fails it.
-func skipOrFail(tb testing.TB, kind Kind, err error) {
+// skipOrFail skips the test if the server isn't installed and this isn't CI. Otherwise, it fails the test.
+func skipOrFail(tb testing.TB, err error) {
 	tb.Helper()
-	if errors.Is(err, ErrNotInstalled) && (kind == MySQL || os.Getenv("CI") != "true") {
+	if errors.Is(err, ErrNotInstalled) && os.Getenv("CI") != "true" {
 		tb.Skip(err)
 	}
 

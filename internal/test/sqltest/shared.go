@@ -35,7 +35,7 @@ func Shared(tb testing.TB, kind Kind) *Server {
 
 	s, err := start()
 	if err != nil {
-		skipOrFail(tb, kind, err)
+		skipOrFail(tb, err)
 	}
 
 	return s

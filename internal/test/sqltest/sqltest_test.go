@@ -197,7 +197,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		for name, before := range map[string]func(*Server){"running": func(*Server) {}, "killed": (*Server).Kill} {
 			s, err := Run(t.Context(), kind, Durable())
 			if err != nil {
-				skipOrFail(t, kind, err)
+				skipOrFail(t, err)
 			}
 			segment := sharedMemoryID(s)
 			pid := s.process.Pid
@@ -238,7 +238,7 @@ func TestServerExitsIfParentIsKilled(t *testing.T) {
 	t.Parallel()
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		if _, err := find(kind); err != nil {
-			skipOrFail(t, kind, err)
+			skipOrFail(t, err)
 		}
 
 		const running, paused = "", "1"
@@ -311,7 +311,7 @@ func TestGalera(t *testing.T) {
 
 func TestTemplateIsReusedForSameCommand(t *testing.T) {
 	if _, err := exec.LookPath("sh"); err != nil {
-		skipOrFail(t, 0, errors.Join(ErrNotInstalled, err))
+		skipOrFail(t, errors.Join(ErrNotInstalled, err))
 	}
 
 	// The command creates a directory named after the step that ran it.
@@ -355,7 +355,7 @@ func TestRunReportsServerStartupError(t *testing.T) {
 		s, err := Run(t.Context(), kind, Args(arg...))
 		switch {
 		case errors.Is(err, ErrNotInstalled):
-			skipOrFail(t, kind, err)
+			skipOrFail(t, err)
 		case err == nil:
 			t.Errorf("%s started, want an error", kind)
 			assert.NoError(t, s.Close())
