@@ -52,7 +52,7 @@ func TestQuickPartsReportFigures(t *testing.T) {
 			}
 			var out strings.Builder
 			err := run(t.Context(), &out, options{
-				only: "speed,produce,take,far,application,load,memory",
+				only: "speed,produce,take,far,pools,application,load,memory",
 				db:   name, rows: 1200, backlog: 2400, rounds: 1, silent: true,
 			})
 
@@ -65,6 +65,8 @@ func TestQuickPartsReportFigures(t *testing.T) {
 				`\| mark script, pipelined \| [1-9][0-9,]* \|`,
 				`\| hash \| 1,200( \| [1-9][0-9,]*){2} \|`, // the flush and the loop
 				`\| counters and queues ÷ the loop, 2 ms away( \| [0-9.]+){3} \|`,
+				`\| counters on a plain pool ÷ the binary's settings, local( \| [0-9.]+){3} \|`,
+				`\| counters on a plain pool ÷ the binary's settings, 2 ms away( \| [0-9.]+){3} \|`,
 				`\| new rows of a mirror ÷ the database alone( \| [0-9.]+){3} \|`,
 				`( \| [1-9][0-9.,]*){4} \| 0 \|\n`, // the application
 				`\| queue \| 2,400 \| [1-9][0-9]*`, // the worker's peak

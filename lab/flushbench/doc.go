@@ -9,6 +9,7 @@
 //	produce      the cost of a write with and without marking its key as dirty
 //	take         counters and a queue, compared with an equivalent loop that isn't crash-safe
 //	far          the same, with 2 ms of latency to Redis and the database
+//	pools        counters on a pool from sql.Open, compared with the binary's settings, locally and at 2 ms of latency
 //	orphans      counters and queues with 1% orphans, compared with clean data and with -baseline
 //	distance     2 ms of latency, compared with the same proxies without it
 //	cluster      consuming keys from three primaries, compared with one server, at 2 ms of latency
@@ -30,8 +31,8 @@
 //	stream  large entries of a stream
 //
 // The orphans, cluster, search, follow and memory parts use one database: PostgreSQL if -db lists it, and otherwise the
-// first. The memory part prefers SQLite for its queue. The distance and trips parts use SQLite only if -db lists
-// nothing else.
+// first. The memory part prefers SQLite for its queue. The pools, distance and trips parts use SQLite only if -db
+// lists nothing else.
 //
 // To measure one table cell, with CPU profiles of the flush and the reference loop:
 //

@@ -55,7 +55,7 @@ var parts = map[string]func(*bench, context.Context) error{
 	"speed": (*bench).measureSpeeds, "produce": (*bench).measureProducers, "take": (*bench).measureTakes, "far": (*bench).measureFarTakes,
 	"distance": (*bench).measureDistance, "cluster": (*bench).measureCluster, "trips": (*bench).measureTrips, "search": (*bench).measureSearch,
 	"follow": (*bench).measureFollow, "application": (*bench).measureApplication, "load": (*bench).measureLoads, "memory": (*bench).measureMemory,
-	"orphans": (*bench).measureOrphans,
+	"orphans": (*bench).measureOrphans, "pools": (*bench).measurePools,
 }
 
 // kinds are the databases by their names for -db.
@@ -63,7 +63,7 @@ var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": s
 
 // The defaults of the lists, which have all choices.
 const (
-	allParts     = "speed,produce,take,orphans,far,distance,cluster,trips,search,follow,application,load,memory"
+	allParts     = "speed,produce,take,orphans,far,pools,distance,cluster,trips,search,follow,application,load,memory"
 	allDatabases = "sqlite,postgres,mariadb"
 	allLayouts   = "mirror,follow,keys,hash,queue,sql,stream"
 )
@@ -85,7 +85,7 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "one round with 50,000 rows")
 	flag.StringVar(&o.only, "only", allParts, "the parts to run")
 	flag.StringVar(&o.db, "db", allDatabases, "the databases")
-	flag.StringVar(&o.layouts, "layouts", allLayouts, "the layouts for take, orphans, far, distance, trips and memory")
+	flag.StringVar(&o.layouts, "layouts", allLayouts, "the layouts for take, orphans, far, pools, distance, trips and memory")
 	flag.IntVar(&o.rows, "rows", 0, "counters per measurement, from which the other sizes follow; 0 means 200,000")
 	flag.IntVar(&o.backlog, "backlog", 0, "entries of the queue in memory; counters get a tenth; 0 means 50 times -rows")
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 3")

@@ -35,6 +35,8 @@ type trial struct {
 
 	program string // the worker's executable; "" is this one
 
+	usesPlainPool bool // the worker uses sql.Open and flush.Open instead of the binary's settings
+
 	// start says in which state the worker waits for its entries. With cold, they are in Redis before it starts.
 	start startState
 	// ready runs when the worker waits for the clock to start. Unless the start is cold, it fills Redis.
@@ -51,6 +53,7 @@ func (t trial) name() string {
 	}{
 		{"following", t.Follows}, {"changed", t.Edition > 0},
 		{"sql", t.UsesSQL}, {"trigger", t.HasTrigger}, {"orphans", t.HasOrphans}, {"baseline", t.program != ""},
+		{"plain", t.usesPlainPool},
 	} {
 		if flag.isSet {
 			name += " " + flag.word
@@ -154,6 +157,7 @@ func (b *bench) prepare(ctx context.Context, t trial) error {
 // orderFor returns the order of a trial, and starts the proxies that it names.
 func (b *bench) orderFor(t trial, n *network) (o order, err error) {
 	o = order{Do: t.do, Kind: t.db.Kind, URL: t.db.URL, Redis: t.on.addrs, Buffer: t.buffer, Batch: b.batch, Start: t.start}
+	o.UsesPlainPool = t.usesPlainPool
 	if b.profile != "" {
 		o.Profile = filepath.Join(b.profile, t.name()+".prof")
 	}

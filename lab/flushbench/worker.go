@@ -54,6 +54,8 @@ type order struct {
 	Batch   int               `json:"batch"`
 	Start   startState        `json:"start"`
 	Profile string            `json:"profile"` // the file for a CPU profile; "" for none
+
+	UsesPlainPool bool `json:"uses_plain_pool"`
 }
 
 // A result is a worker's last answer.
@@ -117,8 +119,16 @@ type worker struct {
 	wrote   chan struct{} // written has grown
 }
 
+func (w *worker) openDatabase() (*sql.DB, error) {
+	if w.UsesPlainPool {
+		return database.OpenPlain(w.Kind, w.URL)
+	}
+
+	return database.Open(w.URL)
+}
+
 func (w *worker) run(ctx context.Context) error {
-	db, err := database.Open(w.URL)
+	db, err := w.openDatabase()
 	if err != nil {
 		return err
 	}
@@ -191,7 +201,7 @@ func (w *worker) end(rows int) error {
 	return nil
 }
 
-// flush runs an engine as lockkeeper flush run does, with election and fence.
+// flush runs an engine with leader election and fencing, as lockkeeper flush run or a Go service does.
 func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -199,14 +209,13 @@ func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 	rdb := newClient(w.Redis, w.Proxies)
 	defer func() { _ = rdb.Close() }() // all requests have ended
 
-	conn := goredisconn.New(rdb)
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	engine, err := w.newEngine(conn, db, log)
+	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Logger: log})
 	if err != nil {
 		return err
 	}
 
-	locks, err := lockkeeper.New(conn, lockkeeper.Config{Logger: log})
+	engine, err := w.newEngine(ctx, locks, db, log)
 	if err != nil {
 		return err
 	}
@@ -229,15 +238,19 @@ func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 	return errors.Join(err, locks.Close(context.WithoutCancel(ctx)))
 }
 
-func (w *worker) newEngine(conn lockkeeper.Conn, db *sql.DB, log *slog.Logger) (*flush.Engine, error) {
-	mappings := w.Buffer.mappings()
-	sink, err := flush.NewSQL(db, w.Kind, mappings)
+func (w *worker) newEngine(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, log *slog.Logger) (*flush.Engine, error) {
+	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts) }}
+	cfg := flush.Config{Job: job, Mappings: w.Buffer.mappings(), Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace}
+	if w.UsesPlainPool {
+		return flush.Open(ctx, locks, db, w.Kind, cfg)
+	}
+
+	sink, err := flush.NewSQL(db, w.Kind, cfg.Mappings)
 	if err != nil {
 		return nil, err
 	}
 
-	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts) }}
-	return flush.New(conn, sink, flush.Config{Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace})
+	return flush.New(locks.Conn(), sink, cfg)
 }
 
 // countWritten counts the rows of a committed batch.

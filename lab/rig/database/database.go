@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"net/url"
 	"path/filepath"
 	"strings"
 	"time"
@@ -51,13 +52,34 @@ func Start(ctx context.Context, kind sqlfence.Dialect, dir string) (*Database, e
 }
 
 // Open opens a database with the settings of lockkeeper flush run. It sends nothing.
-func Open(url string) (*sql.DB, error) {
-	d, err := store.Parse(url)
+func Open(rawURL string) (*sql.DB, error) {
+	d, err := store.Parse(rawURL)
 	if err != nil {
 		return nil, err
 	}
 
 	return d.Prepare()
+}
+
+// PlainMySQLOptions are the DSN options that GORM's documentation recommends. They leave interpolateParams off.
+const PlainMySQLOptions = "charset=utf8mb4&parseTime=True&loc=Local"
+
+// OpenPlain opens a database as a Go service does: with sql.Open, and without the binary's session settings.
+func OpenPlain(kind sqlfence.Dialect, rawURL string) (*sql.DB, error) {
+	switch kind {
+	case sqlfence.Postgres:
+		return sql.Open("pgx", rawURL)
+	case sqlfence.SQLite:
+		const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+		return sql.Open("sqlite", strings.TrimPrefix(rawURL, "sqlite:")+options)
+	}
+
+	u, err := url.Parse(rawURL)
+	if err != nil {
+		return nil, err
+	}
+
+	return sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s?%s", u.User, u.Host, u.Path, PlainMySQLOptions))
 }
 
 // CPU returns the CPU time of the server's processes together. It is 0 for SQLite.
