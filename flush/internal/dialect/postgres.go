@@ -154,7 +154,7 @@ func (postgres) encodeArgument(v any) any {
 func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string {
 	exceptVersion := p.exceptVersion(excludesVersion, bigintParameterAfter(width))
 	if width == 1 {
-		return " WHERE " + p.qualifiedColumn(0) + " = ANY (" + s.keyArray(p, 0) + ")" + exceptVersion
+		return " WHERE " + p.qualifiedColumn(0) + " = ANY (" + s.parentArray(p, 0) + ")" + exceptVersion
 	}
 
 	terms := make([]string, width)
@@ -168,7 +168,22 @@ func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string 
 //
 //	unnest($1::bigint[], $2::text[]) AS u(id, name)
 func (s postgres) sentParents(p *plan, width int) string {
-	return "unnest(" + commaList(s.keyArrays(p, width)) + ") AS u(" + commaList(p.quotedColumns[:width]) + ")"
+	arrays := make([]string, width)
+	for i := range arrays {
+		arrays[i] = s.parentArray(p, i)
+	}
+	return "unnest(" + commaList(arrays) + ") AS u(" + commaList(p.quotedColumns[:width]) + ")"
+}
+
+// parentArray is like keyArray, but its elements can be compared with the column as they are. Otherwise, a column
+// without a time zone would be interpreted in the session's zone, and match another row.
+func (s postgres) parentArray(p *plan, i int) string {
+	array := s.keyArray(p, i)
+	codec := s.codecOf(p, i)
+	if !codec.lacksZone {
+		return array
+	}
+	return "ARRAY(SELECT " + codec.dropZone("v") + " FROM unnest(" + array + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"
 }
 
 // sentRows returns a FROM item for the first width columns, which must include the whole key. n numbers the rows
