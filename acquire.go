@@ -241,6 +241,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 func (l *Lock) waitInQueue(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c := l.c
 	now := c.clock.NowOrEarlier()
+	deadline := c.clock.DeadlineOf(ctx)
 	c.mu.Lock()
 	wq := c.waitQueues[l.key()]
 	var a *call
@@ -265,7 +266,7 @@ func (l *Lock) waitInQueue(ctx context.Context, mode acquireMode) (*Lease, error
 
 	a.waiter = core.Waiter{Call: a, Kind: l.kind}
 	if wq.core.Join(now, &a.waiter).Ask {
-		a.sendFirstRequest(ctx, wq, now)
+		a.sendFirstRequest(ctx, wq, now, deadline)
 	}
 
 	a.waitQueue = wq
@@ -305,14 +306,13 @@ type firstCall struct {
 
 // sendFirstRequest sends a queue's first request from the caller's goroutine, which saves two goroutine switches. The
 // keeper sends later ones. The client's mutex must be held, and is unlocked during the request.
-func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now core.Instant) {
+func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now, deadline core.Instant) {
 	c := a.lock.c
 	if c.health.IsSlowOrDown(a.lock.key()) { // the caller must be able to return before Redis responds
 		wq.apply(now, core.Action{Ask: true})
 		return
 	}
 
-	deadline := c.clock.DeadlineOf(ctx)
 	r := wq.nextRequest(now, core.SentByCaller, deadline)
 	c.mu.Unlock()
 	got, overdue := r.sendAndKeepOverdue(ctx, joinQueue, min(deadline, r.LateDeadline()))
@@ -335,11 +335,11 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 	}
 
 	a.ready = make(chan struct{}, 1)
-	a.ctxDone = ctx.Done()
 	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise, the next response shows whether there is a holder to wait for
 		c.listen()
 	}
 	c.mu.Unlock()
+	a.watchContext(ctx)
 	a.lock.noteWait(ctx)
 	for leaveTimer := a.leaveTimer(ctx); ; leaveTimer = nil {
 		select {
@@ -367,6 +367,22 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 			return nil, a.errorAtEnd(ctx, queue, last)
 		}
 	}
+}
+
+// watchContext sets ctxDone. It is a separate step because ctx.Done must not run under the client's mutex, and allocates a
+// channel that a call without a wait doesn't need.
+func (a *call) watchContext(ctx context.Context) {
+	done := ctx.Done()
+	if done == nil {
+		return
+	}
+
+	c := a.lock.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	a.ctxDone = done
+	a.isTooLate = a.isServed() && a.hasGivenUp() // accept couldn't tell
 }
 
 // errorAtEnd returns the error of a call that has left its queue. A call that has left early, because of

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/hostcall"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
@@ -128,7 +129,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 // acquireParts acquires the locks sequentially, and releases them all on error. lost is set if a lease ended before the
 // last lock was acquired. busy is the lock that takeFreeParts found held, or nil.
 func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock) (parts []*Lease, lost, err error) {
-	ctx, cancel := context.WithCancelCause(parent)
+	ctx, cancel := new(hostcall.Parent).WithCancelCause(parent) // the keeper may call cancel
 	defer cancel(nil)
 
 	parts = make([]*Lease, 0, len(l.parts))
@@ -219,7 +220,7 @@ func (l *Lock) combineParts(parts []*Lease) *Lease {
 		part.whole = whole
 	}
 	l.c.mu.Unlock()
-	end := func(err error) { whole.finish(err) }
+	end := func(err error) { whole.finish(err, queuedHooks) }
 	for _, part := range parts {
 		part.startMaxHold()
 		part.callAtEnd(end)
@@ -396,7 +397,7 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 	releases := make([]release, len(parts))
 	plain := make([]*release, 0, len(parts)) // releases that only need to delete their Redis key
 	for i, part := range parts {
-		releases[i] = part.beginRelease(ctx)
+		releases[i] = part.beginRelease(ctx, directHooks)
 		if r := &releases[i]; r.needsServer && r.next.Owner == "" && r.usedFence() == 0 {
 			plain = append(plain, r)
 		}

@@ -9,10 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/hostcall"
 	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
@@ -27,6 +29,7 @@ type Client struct {
 	conn        Conn
 	cfg         Config
 	givenLogger *slog.Logger // Config.Logger before defaults, so it may be nil
+	noWaitLog   *slog.Logger // Config.Logger for the keeper and for code that holds mu
 	id          string       // random; part of the value of each lock that it holds, and of its channel's name
 	clock       *clock.Clock
 	tasks       *tasks.Group
@@ -41,6 +44,10 @@ type Client struct {
 	losses      recentLosses   // rate-limits the warnings about lost leases
 	ended       chan struct{}  // closed when shutdown is complete
 
+	endHooks     hostcall.Runner // background calls of Trace.Lose and Trace.End
+	renewalHooks hostcall.Runner // background calls of Trace.Renew and Trace.Late
+	valueLookups hostcall.Runner // calls of Context.Value during background renewals
+
 	lockTemplate  Lock          // a mutex without a name and options; each new Lock begins as a copy
 	newMutexOwner func() string // generates a random owner token
 
@@ -52,7 +59,7 @@ type Client struct {
 	isPauseChecked   atomic.Bool   // the server was probed for Config.FailoverPause support
 
 	// mu guards the fields below, and the leases, holds, queues and undos of the client. A function whose name ends in
-	// Locked needs it.
+	// Locked needs it. Code that holds it must not call the host's code: a logger, a hook or a method of a caller's context.
 	mu              sync.Mutex
 	closed          bool
 	shutdown        shutdown // valid once closed is set
@@ -116,6 +123,10 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		conn:            conn,
 		cfg:             cfg,
 		givenLogger:     givenLogger,
+		noWaitLog:       logging.NoWait(cfg.Logger),
+		endHooks:        hostcall.Runner{Patience: hookPatience},
+		valueLookups:    hostcall.Runner{Patience: valuePatience},
+		renewalHooks:    hostcall.Runner{Patience: hookPatience},
 		id:              rand.Text()[:13],
 		clock:           clk,
 		tasks:           group,

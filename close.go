@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 )
 
 // Close shuts the client down and joins its goroutines. Waiting calls return ErrClosed, and the context of every lease
@@ -33,6 +34,9 @@ import (
 // If ctx is already done, as in a deferred Close after a signal, Close takes at most a second. If a Release has just
 // been cut short by its own context, Close may use the rest of that call's 9 s.
 //
+// Finally, Close waits for Config.Logger and Config.Trace to catch up, for as long as they make progress. It gives up on
+// a logger that has been blocked for 2 s and on a hook that has been blocked for 10 s, or for 0.5 s once ctx is done.
+//
 // Close does not close the Conn, or wait for requests that the Conn has abandoned, such as a canceled WAIT. Those end
 // at their timeout, or when the Redis client is closed. A second Close waits for the same shutdown.
 func (c *Client) Close(ctx context.Context) error {
@@ -50,7 +54,7 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 
 	for _, lease := range leases {
-		lease.finish(ErrClosed)
+		lease.finish(ErrClosed, queuedHooks)
 	}
 
 	go func() { // outlives Close only if work is still running or Redis is unresponsive
@@ -174,7 +178,7 @@ func (l *Lease) awaitWork() {
 
 	willRelease := l.isReleasedByCall || !c.tasks.IsStopped()
 	if willRelease && l.hasWorkLocked() {
-		c.cfg.Logger.Warn("releasing a lease at close although its work has not stopped", "name", l.lock.name, "margin", margin,
+		c.noWaitLog.Warn("releasing a lease at close although its work has not stopped", "name", l.lock.name, "margin", margin,
 			"advice", "call the cancel function from Bind when the work stops, and give Close a deadline that covers the work")
 	}
 }
@@ -187,8 +191,14 @@ func (l *Lease) signalIfStoppedLocked() {
 	}
 }
 
-// awaitClose waits until the shutdown is complete or ctx is done.
+// awaitClose waits until the shutdown is complete or ctx is done, and then for queued hook calls and log records.
 func (c *Client) awaitClose(ctx context.Context) error {
+	defer func() {
+		c.endHooks.Flush(ctx)
+		c.renewalHooks.Flush(ctx)
+		logging.Flush(ctx, c.cfg.Logger)
+	}()
+
 	select {
 	case <-c.ended:
 		return nil
@@ -225,7 +235,7 @@ func (c *Client) logUnreleasedLocked(l *Lock, cause error) {
 		attrs = append(attrs, "error", cause)
 	}
 
-	c.cfg.Logger.Warn("lock not released at close; it will expire after its TTL", attrs...)
+	c.noWaitLog.Warn("lock not released at close; it will expire after its TTL", attrs...)
 }
 
 func (c *Client) isClosed() bool {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/hostcall"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
@@ -156,7 +157,7 @@ func (l *Lease) Err() error {
 		return l.checkParts()
 	}
 
-	return l.errAt(l.lock.c.clock.Now())
+	return l.errAt(l.lock.c.clock.Now(), directHooks)
 }
 
 // Bind returns a context that is canceled when parent is, or when the lease ends, with Err as its cause. Run the work
@@ -166,8 +167,9 @@ func (l *Lease) Err() error {
 // Call cancel once the work has stopped. It does not release the lease. Until then, [Client.Close] assumes that the
 // work is still running, and gives it time to stop.
 func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFunc) {
-	inner, cancel := context.WithCancelCause(parent)
-	b := &boundContext{Context: inner, lease: l, cancel: cancel}
+	b := &boundContext{lease: l}
+	inner, cancel := b.parent.WithCancelCause(parent)
+	b.Context, b.cancel = inner, cancel
 	if err := l.Err(); err != nil {
 		cancel(err)
 		return b, func() {}
@@ -228,7 +230,7 @@ func (l *Lease) doneLocked() <-chan struct{} {
 func (l *Lease) checkParts() error {
 	for _, part := range l.parts {
 		if err := part.Err(); err != nil {
-			return l.finish(err)
+			return l.finish(err, directHooks)
 		}
 	}
 
@@ -236,7 +238,7 @@ func (l *Lease) checkParts() error {
 }
 
 // errAt implements Err for a single lock. It ends the lease if its deadline has passed.
-func (l *Lease) errAt(now core.Instant) error {
+func (l *Lease) errAt(now core.Instant, hooks hookMode) error {
 	c := l.lock.c
 	c.mu.Lock()
 	h := l.hold
@@ -244,14 +246,14 @@ func (l *Lease) errAt(now core.Instant) error {
 	isValid := end == core.NotEnded && now < h.core.Lease.Until()
 	if c.closed && (isValid || end == core.Withdrawn) { // closing is not a loss
 		c.mu.Unlock()
-		return l.finish(ErrClosed)
+		return l.finish(ErrClosed, hooks)
 	}
 
 	isActive := l.err == nil
 	isDraining := l.err == ErrClosed && end == core.NotEnded // once Close times out, no keeper notices the expiry
 	if (isActive || isDraining) && c.keeper.Expire(&h.core.Lease, now) {
 		c.mu.Unlock()
-		h.lose(h.core.Lease.End(), now)
+		h.lose(h.core.Lease.End(), now, hooks)
 		c.mu.Lock()
 	}
 
@@ -260,8 +262,8 @@ func (l *Lease) errAt(now core.Instant) error {
 	return l.err
 }
 
-// loseWithInner marks a lease and its nested reentrant leases as lost.
-func (l *Lease) loseWithInner(end core.End) {
+// loseWithInner marks a lease and its nested reentrant leases as lost. It cancels all of them before it calls a hook.
+func (l *Lease) loseWithInner(end core.End, hooks hookMode) {
 	c := l.lock.c
 	c.mu.Lock()
 	err := l.lostError(end)
@@ -269,20 +271,32 @@ func (l *Lease) loseWithInner(end core.End) {
 	isUnconfirmed := l.isUnconfirmed
 	c.mu.Unlock()
 	if isUnconfirmed {
-		l.finish(err)
+		l.finish(err, hooks)
 		return
 	}
 
-	wasActive := false
+	var ended, lost []*Lease
 	for _, lease := range leases {
-		if lease.finish(err) == err || lease.addLossAfterClose(err) {
-			wasActive = true
-			lease.traceLoss(err)
+		needsEndHook, why := lease.cancel(err)
+		if needsEndHook {
+			ended = append(ended, lease)
+		}
+
+		if why == err || lease.addLossAfterClose(err) {
+			lost = append(lost, lease)
 		}
 	}
 
-	if wasActive {
+	if len(lost) > 0 {
 		c.logLoss(l.lock.name, err)
+	}
+
+	for _, lease := range ended {
+		lease.traceEnd(hooks)
+	}
+
+	for _, lease := range lost {
+		lease.traceLoss(err, hooks)
 	}
 }
 
@@ -301,15 +315,25 @@ func (l *Lease) addLossAfterClose(lost error) bool {
 	return true
 }
 
-// finish ends the lease, closes its channel and cancels its contexts. It is idempotent, and returns why the lease
-// ended.
-func (l *Lease) finish(err error) error {
+// finish cancels the lease and calls Trace.End. It is idempotent, and returns why the lease ended.
+func (l *Lease) finish(err error, hooks hookMode) error {
+	needsEndHook, why := l.cancel(err)
+	if needsEndHook {
+		l.traceEnd(hooks)
+	}
+
+	return why
+}
+
+// cancel ends the lease, closes its channel and cancels its contexts, without calling the host's code. It reports whether
+// the caller has to call Trace.End, and why the lease ended.
+func (l *Lease) cancel(err error) (needsEndHook bool, why error) {
 	c := l.lock.c
 	c.mu.Lock()
 	if l.err != nil {
 		defer c.mu.Unlock()
 
-		return l.err
+		return false, l.err
 	}
 
 	l.err = err
@@ -326,18 +350,14 @@ func (l *Lease) finish(err error) error {
 	atEnd := l.atEnd
 	c.mu.Unlock()
 	for _, cancel := range cancels {
-		cancel(err) // outside the lock: it runs callers' code
+		cancel(err)
 	}
 
 	if atEnd != nil {
 		atEnd(err)
 	}
 
-	if isGrantTraced {
-		l.traceEnd()
-	}
-
-	return err
+	return isGrantTraced, err
 }
 
 func (l *Lease) lostError(end core.End) error {
@@ -366,14 +386,14 @@ func (l *Lease) endAsLost() error {
 	end := c.keeper.Taken(&l.hold.core.Lease)
 	c.mu.Unlock()
 	if end != core.Withdrawn { // released meanwhile
-		l.hold.lose(end, now)
+		l.hold.lose(end, now, directHooks)
 	}
 
 	return l.Err()
 }
 
 // changeEndToLoss records that a lease which Release or Pass has ended had already lost its lock on the server.
-func (l *Lease) changeEndToLoss() error {
+func (l *Lease) changeEndToLoss(hooks hookMode) error {
 	c := l.lock.c
 	c.mu.Lock()
 	err := l.lostError(core.Taken)
@@ -382,7 +402,7 @@ func (l *Lease) changeEndToLoss() error {
 	c.mu.Unlock()
 	if !isUnconfirmed {
 		c.logLoss(l.lock.name, err)
-		l.traceLoss(err)
+		l.traceLoss(err, hooks)
 	}
 
 	return err
@@ -403,7 +423,7 @@ func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
 }
 
 // callAtEnd registers f to run when the lease ends, replacing any earlier callback. If the lease has already ended, f
-// runs immediately.
+// runs immediately. The keeper may call f, so f must not call the host's code.
 func (l *Lease) callAtEnd(f func(error)) {
 	c := l.lock.c
 	c.mu.Lock()
@@ -423,6 +443,7 @@ type boundKey struct{}
 type boundContext struct {
 	context.Context
 	lease  *Lease
+	parent hostcall.Parent // lets the keeper call cancel
 	cancel context.CancelCauseFunc
 }
 
@@ -485,7 +506,7 @@ func (h *hold) describe(fence uint64) lockproto.Hold {
 const anyFence = 0
 
 // lose ends a hold prematurely. The current lease is lost, and local waiters must acquire the lock from Redis.
-func (h *hold) lose(end core.End, now core.Instant) {
+func (h *hold) lose(end core.End, now core.Instant, hooks hookMode) {
 	c := h.lock.c
 	c.mu.Lock()
 	c.keeper.Drop(&h.core.Lease)
@@ -498,7 +519,7 @@ func (h *hold) lose(end core.End, now core.Instant) {
 		h.waitQueue.dropHold(now, h)
 	}
 	c.mu.Unlock()
-	l.loseWithInner(end)
+	l.loseWithInner(end, hooks)
 }
 
 // startMaxHold starts the WithMaxHold limit for a nested lease, or for one whose call deferred it.
@@ -540,7 +561,7 @@ func (l *Lease) startMaxHold() {
 // lease would expire then. Otherwise work that hangs would keep its turn and the lock forever.
 func (l *Lease) endAtMaxHold() {
 	c := l.lock.c
-	l.loseWithInner(core.MaxHoldReached)
+	l.loseWithInner(core.MaxHoldReached, queuedHooks)
 	if backoff.Sleep(c.tasks.Context(), l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
 		return
 	}

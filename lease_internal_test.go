@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/hosttest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
@@ -161,5 +162,32 @@ func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
 
 		require.Error(t, ctx.Err())
 		assert.ErrorIs(t, context.Cause(ctx), ErrLost)
+	})
+}
+
+func TestBlockedLateHookDoesNotStopRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gate := hosttest.NewGate(t)
+		late := make(chan time.Duration, 1)
+		trace := &Trace{Late: func(by time.Duration) {
+			late <- by
+			gate.Pass()
+		}}
+		host := &fakeHost{start: time.Now()}
+		hostClock := clock.NewOn(clock.Machine{SinceBoot: host.sinceBoot, WallNanos: host.wall})
+		client, err := newClient(new(grantingConn), Config{Trace: trace, Logger: gate.Logger()}, hostClock)
+		require.NoError(t, err)
+		defer client.Close(context.Background())
+		lease, err := client.Mutex("orders").Try(t.Context())
+		require.NoError(t, err)
+		synctest.Wait()
+		gate.Block()
+
+		host.suspend(4 * time.Second)
+		time.Sleep(time.Minute)
+
+		assert.NoError(t, lease.Err())
+		assert.Equal(t, gate.Blocked(), 2, "the hook and the warning")
+		assert.GreaterOrEqual(t, <-late, 500*time.Millisecond)
 	})
 }

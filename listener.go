@@ -76,7 +76,7 @@ func (c *Client) setSubscribed(live bool, err error) {
 		c.listener.hasWarned = false
 	} else if !c.listener.hasWarned {
 		c.listener.hasWarned = true
-		c.cfg.Logger.Warn("Pub/Sub is unavailable; waiters fall back to polling", "channel", c.channelPrefix()+c.id, "error", err)
+		c.noWaitLog.Warn("Pub/Sub is unavailable; waiters fall back to polling", "channel", c.channelPrefix()+c.id, "error", err)
 	}
 
 	if c.closed || live == was {

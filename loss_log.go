@@ -20,8 +20,7 @@ type recentLosses struct {
 	last  error
 }
 
-// logLoss warns that a lease was lost. It logs in the background, because a slow logger must not keep the keeper from
-// canceling other leases.
+// logLoss warns that a lease was lost. It never waits for the logger.
 func (c *Client) logLoss(name string, cause error) {
 	c.losses.mu.Lock()
 	defer c.losses.mu.Unlock()
@@ -33,7 +32,7 @@ func (c *Client) logLoss(name string, cause error) {
 	c.losses.count++
 	c.losses.last = cause
 	if c.losses.count <= maxLossWarnings {
-		c.tasks.Start(func() { c.cfg.Logger.Warn("lease lost", "name", name, "error", cause) })
+		c.noWaitLog.Warn("lease lost", "name", name, "error", cause)
 	}
 }
 
@@ -46,6 +45,6 @@ func (c *Client) summarizeLosses() {
 	c.losses.count = 0
 	c.losses.mu.Unlock()
 	if suppressed > 0 {
-		c.cfg.Logger.Warn("more leases lost", "count", suppressed, "error", cause)
+		c.noWaitLog.Warn("more leases lost", "count", suppressed, "error", cause)
 	}
 }

@@ -102,9 +102,8 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	}
 
 	c.mu.Lock()
-	defer c.mu.Unlock()
-
 	held := l.heldErrorLocked(c.clock.Now())
+	c.mu.Unlock()
 	held.Own = true
 	held.hint = ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
 	return false, acquireError(inner.name, contextError(ctx), held, nil)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
@@ -39,7 +40,7 @@ func (l *Lease) Release(ctx context.Context) error {
 		return releaseParts(ctx, l.parts)
 	}
 
-	r := l.beginRelease(ctx)
+	r := l.beginRelease(ctx, directHooks)
 	return r.finish(ctx)
 }
 
@@ -48,7 +49,7 @@ func (l *Lease) Release(ctx context.Context) error {
 func releaseForHolders(ctx context.Context, leases ...*Lease) {
 	releases := make([]release, len(leases))
 	for i, lease := range leases { // begin them together, so that their time limits don't add up
-		releases[i] = lease.beginRelease(ctx)
+		releases[i] = lease.beginRelease(ctx, queuedHooks)
 		releases[i].isTraced = false
 	}
 
@@ -59,6 +60,7 @@ func releaseForHolders(ctx context.Context, leases ...*Lease) {
 type release struct {
 	lease       *Lease
 	began       core.Instant
+	hooks       hookMode
 	isTraced    bool
 	needsServer bool
 	isPassed    bool  // another call of this process uses the lock
@@ -71,14 +73,14 @@ type release struct {
 }
 
 // beginRelease ends the lease, and hands the lock off to the next local waiter if allowed.
-func (l *Lease) beginRelease(ctx context.Context) release {
+func (l *Lease) beginRelease(ctx context.Context, hooks hookMode) release {
 	c := l.lock.c
 	h := l.hold
 	now := c.clock.Now()
-	r := release{lease: l, began: now}
-	why := l.errAt(now) // an earlier cause takes precedence over this release
+	r := release{lease: l, began: now, hooks: hooks}
+	why := l.errAt(now, hooks) // an earlier cause takes precedence over this release
 	if why == nil {
-		why = l.finish(errReleased)
+		why = l.finish(errReleased, hooks)
 	}
 
 	if why != errReleased && errors.Is(why, ErrLost) { // errors.Is is slow enough to show in the profile of a free lock
@@ -109,7 +111,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 			l.err = r.err
 			if !l.isUnconfirmed {
 				c.logLoss(l.lock.name, r.err)
-				defer l.traceLoss(r.err) // runs after the mutex is unlocked
+				defer l.traceLoss(r.err, hooks) // runs after the mutex is unlocked
 			}
 		}
 	default:
@@ -158,6 +160,10 @@ func (r *release) finish(ctx context.Context) error {
 		defer c.tasks.EndWork()
 
 		err = cmp.Or(r.err, r.send(ctx))
+	}
+
+	if err != nil && r.hooks == directHooks && c.isClosed() { // Close may have returned, and the process may be about to exit
+		logging.Flush(ctx, c.cfg.Logger)
 	}
 
 	if r.isTraced && c.cfg.Trace.Release != nil {
@@ -229,7 +235,7 @@ func (r *release) send(ctx context.Context) error {
 			h.releaseOnNewPrimary(ctx)
 			return nil
 		case core.NotHeld:
-			return l.changeEndToLoss()
+			return l.changeEndToLoss(r.hooks)
 		default: // core.GiveUp
 			r.continueInBackground(ctx, last)
 			return &UnavailableError{Op: "release", Name: l.lock.name, Err: last}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/hostcall"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
@@ -64,7 +65,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
 	c.keeper.Change(&h.Lease, h.Kind.Terms)
 	c.mu.Unlock()
-	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit)
+	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit, directHooks)
 	if lost := l.Err(); lost != nil {
 		return lost
 	}
@@ -73,7 +74,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 }
 
 // runKeeper is the keeper's main loop. It expires leases, starts renewals and schedules polls for waiters. It never
-// blocks on the network, so a slow request can't delay reporting a lost lease.
+// blocks on the network or calls the host's code, so neither can delay the cancellation of a lost lease.
 func (c *Client) runKeeper() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -96,7 +97,7 @@ func (c *Client) runKeeper() {
 		c.mu.Unlock()
 
 		for _, l := range ended {
-			holdOf(l).lose(l.End(), now)
+			holdOf(l).lose(l.End(), now, queuedHooks)
 		}
 
 		c.renewAll(renew)
@@ -151,12 +152,10 @@ func (c *Client) noteLateWakeUp(by time.Duration) {
 
 	n := c.lateWakeUps.Add(1)
 	if by >= logLateFrom {
-		c.cfg.Logger.Warn("lease renewal ran late: this process is starved of CPU or was suspended", "by", by, "times", n)
+		c.noWaitLog.Warn("lease renewal ran late: this process is starved of CPU or was suspended", "by", by, "times", n)
 	}
 
-	if trace := c.cfg.Trace; trace != nil && trace.Late != nil {
-		trace.Late(by)
-	}
+	c.traceLate(by)
 }
 
 // renewAll sends renewals in batches, each from a goroutine that Close joins. The leases in a batch must use the same
@@ -192,9 +191,9 @@ func (c *Client) renewAll(leases []*core.Lease) {
 // startRenewalLocked renews a batch in the background. While the server fails, the batch waits in a retry queue, which limits
 // the requests that are in flight.
 func (c *Client) startRenewalLocked(batch []*core.Lease) {
-	ctx := holdOf(batch[0]).backgroundCtx
+	ctx := c.renewalContextLocked(batch[0])
 	send := func() (hasFailed bool) {
-		_ = c.renew(ctx, batch, core.Never) // each lease keeps its error
+		_ = c.renew(ctx, batch, core.Never, queuedHooks) // each lease keeps its error
 		return false
 	}
 	key := holdOf(batch[0]).lock.key()
@@ -220,9 +219,18 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	c.scheduleLocked(entry, renewalRetry, key, due)
 }
 
+// valuePatience is how long a renewal waits for the Value method of a holder's context.
+const valuePatience = time.Second
+
+// renewalContextLocked returns the context for a background renewal. It has the holder's values for the Redis client's
+// hooks, but a blocked lookup can't stall the request, which renews other leases too.
+func (c *Client) renewalContextLocked(l *core.Lease) context.Context {
+	return c.tasks.WithValuesOf(hostcall.GuardValues(holdOf(l).backgroundCtx, &c.valueLookups))
+}
+
 // renew renews a batch in one request, with limit as its deadline. An error applies to the whole batch, whose leases
 // remain valid until their current deadlines.
-func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant) error {
+func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant, hooks hookMode) error {
 	r := lockproto.NewRenew(len(batch))
 	asked := make([]core.Terms, len(batch))
 	sent := c.clock.Now()
@@ -263,11 +271,8 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 		outcomes, err = lockproto.ReadRenew(reply, len(batch))
 	}
 
-	c.recordRenewal(batch, asked, sent, outcomes, err)
-	if trace := c.cfg.Trace; trace != nil && trace.Renew != nil {
-		trace.Renew(RenewTrace{Leases: len(batch), Took: c.clock.Now().Sub(sent), Err: err})
-	}
-
+	c.recordRenewal(batch, asked, sent, outcomes, err, hooks)
+	c.traceRenewal(RenewTrace{Leases: len(batch), Took: c.clock.Now().Sub(sent), Err: err}, hooks)
 	return err
 }
 
@@ -289,7 +294,7 @@ func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockp
 // recordRenewal records a batch's outcomes, which are unknown if omitted. It immediately retries a lease by itself if
 // its key may be on another server: a migrating hash slot spans two nodes, and a sharding proxy routes by the first
 // key.
-func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error) {
+func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error, hooks hookMode) {
 	var lost []*core.Lease
 	isMoving := len(batch) > 1 && script.IsSlotMoving(err)
 	now := c.clock.Now()
@@ -303,7 +308,7 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 		holdOf(l).renewErr = err
 		// The request has gone to the server of the first key, so only for that key is "not ours" certain.
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
-			ctx := holdOf(l).backgroundCtx
+			ctx := c.renewalContextLocked(l)
 			c.tasks.Start(func() { c.renewAlone(ctx, l, isMissing) })
 			continue
 		}
@@ -316,7 +321,7 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 	c.wakeKeeperLocked(now)
 	c.mu.Unlock()
 	for _, l := range lost {
-		holdOf(l).lose(l.End(), now)
+		holdOf(l).lose(l.End(), now, hooks)
 	}
 }
 
@@ -332,7 +337,7 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 		return
 	}
 
-	if err := c.renew(ctx, []*core.Lease{l}, core.Never); err != nil {
+	if err := c.renew(ctx, []*core.Lease{l}, core.Never, queuedHooks); err != nil {
 		return
 	}
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
@@ -211,10 +212,15 @@ func (queueSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Insta
 }
 
 func (queueSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {
-	l.c.mu.Lock()
-	defer l.c.mu.Unlock()
-
-	l.c.undoLocked(ctx, l, owner, unanswered, 0)
+	c := l.c
+	c.mu.Lock()
+	dropped := c.undos.dropped
+	c.undoLocked(ctx, l, owner, unanswered, 0)
+	mayHaveWarned := c.undos.dropped > dropped
+	c.mu.Unlock()
+	if mayHaveWarned {
+		logging.Flush(ctx, c.cfg.Logger)
+	}
 }
 
 func (queueSource) giveBack(ctx context.Context, lease *Lease) { _ = lease.Release(ctx) }

@@ -107,6 +107,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 
 	c := l.c
 	now := c.clock.Now()
+	deadline := c.clock.DeadlineOf(ctx)
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -123,7 +124,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 	a := &queuedCall{call: l.newCall(ctx, mode), joinedAt: now}
 	q.entries[&a.call] = q.calls.PushBack(a)
 	if len(q.positions) < q.maxPositions {
-		a.sendFirstRequest(ctx, &q.addPosition(&a.call, now).waitQueue, now)
+		a.sendFirstRequest(ctx, &q.addPosition(&a.call, now).waitQueue, now, deadline)
 	}
 
 	return a.awaitAndUnlock(ctx, q)

@@ -193,7 +193,7 @@ func (c *Client) beginPass(leases []*Lease) error {
 func (l *Lease) detachHold(reason error) error {
 	c := l.lock.c
 	h := l.hold
-	why := l.finish(reason)
+	why := l.finish(reason, directHooks)
 	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -229,7 +229,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 			TTL: lockproto.MillisOf(ttl), Label: ticketLabel(l.lock), NotAfter: notAfter, AboveFence: used,
 		})
 		if err == nil && lockproto.IsGone(reply) {
-			return unanswered, l.changeEndToLoss()
+			return unanswered, l.changeEndToLoss(directHooks)
 		}
 
 		// A transfer has the same reply as an acquire.

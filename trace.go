@@ -3,13 +3,22 @@ package lockkeeper
 import (
 	"context"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/hostcall"
 )
 
 // Trace is a set of hooks for metrics and tests. Any hook may be nil, and a nil *Trace adds no
 // overhead.
 //
-// Hooks run synchronously after the event, with no internal mutex held, and may be called concurrently.
-// They must return quickly and must not panic.
+// Hooks run after the event, with no internal mutex held, and may be called concurrently. They should return quickly,
+// and must not panic.
+//
+// If a call such as Try, Extend or Release causes or detects the event, the hook runs before that call returns. A hook
+// that blocks there blocks the call, and the client keeps renewing any lock that the call has not released yet.
+//
+// Other events are queued, so a blocked hook can't delay a renewal or the cancellation of a lease's contexts. Queued
+// calls of Lose and End run one at a time, and are never dropped. Those of Renew and Late have their own queue, which
+// holds up to 10,000 calls. [Client.Close] waits for both queues.
 type Trace struct {
 	// Acquire is called when the acquisition in Try, Acquire or Do finishes, and for each term of
 	// Election.Run. For a multi-lock, this and the other hooks are called per lock.
@@ -77,6 +86,22 @@ type ReleaseTrace struct {
 // An EndTrace describes a lease that has ended.
 type EndTrace struct{ Lease *Lease }
 
+// A hookMode says how the hooks for an event are called.
+type hookMode uint8
+
+const (
+	directHooks hookMode = iota // on the current goroutine, which belongs to the host
+	queuedHooks                 // in the background, because other leases depend on the current goroutine
+)
+
+const (
+	// hookPatience is how long Close waits for a hook that doesn't return.
+	hookPatience = 10 * time.Second
+
+	// maxRenewalHooks limits the queued calls of Trace.Renew and Trace.Late. Later ones are dropped.
+	maxRenewalHooks = 10_000
+)
+
 // traceAcquire calls Trace.Grant if the call has got a lease, and then Trace.Acquire.
 func (l *Lock) traceAcquire(result AcquireTrace) {
 	if result.Lease != nil {
@@ -101,20 +126,45 @@ func (l *Lease) traceGrant() {
 	}
 
 	if over { // it has ended before Grant was called
-		l.traceEnd()
+		l.traceEnd(directHooks)
 	}
 }
 
 // traceLoss calls Trace.Lose.
-func (l *Lease) traceLoss(err error) {
-	if trace := l.lock.c.cfg.Trace; trace != nil && trace.Lose != nil {
-		trace.Lose(LoseTrace{Lease: l, Err: err})
+func (l *Lease) traceLoss(err error, mode hookMode) {
+	if c := l.lock.c; c.cfg.Trace != nil {
+		callHook(c.cfg.Trace.Lose, LoseTrace{Lease: l, Err: err}, mode, &c.endHooks)
 	}
 }
 
 // traceEnd calls Trace.End.
-func (l *Lease) traceEnd() {
-	if trace := l.lock.c.cfg.Trace; trace != nil && trace.End != nil {
-		trace.End(EndTrace{Lease: l})
+func (l *Lease) traceEnd(mode hookMode) {
+	if c := l.lock.c; c.cfg.Trace != nil {
+		callHook(c.cfg.Trace.End, EndTrace{Lease: l}, mode, &c.endHooks)
+	}
+}
+
+// traceRenewal calls Trace.Renew.
+func (c *Client) traceRenewal(result RenewTrace, mode hookMode) {
+	if c.cfg.Trace != nil && (mode == directHooks || c.renewalHooks.Pending() < maxRenewalHooks) {
+		callHook(c.cfg.Trace.Renew, result, mode, &c.renewalHooks)
+	}
+}
+
+// traceLate calls Trace.Late.
+func (c *Client) traceLate(by time.Duration) {
+	if c.cfg.Trace != nil && c.renewalHooks.Pending() < maxRenewalHooks {
+		callHook(c.cfg.Trace.Late, by, queuedHooks, &c.renewalHooks)
+	}
+}
+
+// callHook calls a hook, which may be nil, either directly or through queue.
+func callHook[Event any](hook func(Event), event Event, mode hookMode, queue *hostcall.Runner) {
+	switch {
+	case hook == nil:
+	case mode == directHooks:
+		hook(event)
+	default:
+		queue.Enqueue(func() { hook(event) })
 	}
 }

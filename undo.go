@@ -99,7 +99,7 @@ func (c *Client) countDroppedUndoLocked(now core.Instant) {
 	c.undos.dropped++
 	if count := c.undos.dropped; count == 1 || now.Sub(c.undos.warnedAt) >= time.Second {
 		c.undos.warnedAt = now
-		c.cfg.Logger.Warn("too many unanswered requests; any locks that they acquired will expire after their TTL", "total", count)
+		c.noWaitLog.Warn("too many unanswered requests; any locks that they acquired will expire after their TTL", "total", count)
 	}
 }
 

@@ -187,7 +187,7 @@ func (wq *waitQueue) applyAnswer(now core.Instant, action core.Action, r *acquir
 func (c *Client) warnOfOutageLocked(now core.Instant, err error) {
 	if now >= c.nextOutageWarning {
 		c.nextOutageWarning = now.Add(outageWarningEvery)
-		c.cfg.Logger.Warn("Redis is unavailable; pending acquires keep waiting", "error", err)
+		c.noWaitLog.Warn("Redis is unavailable; pending acquires keep waiting", "error", err)
 	}
 }
 

@@ -94,6 +94,7 @@ func newEngine(conn lockkeeper.Conn, db resolvedSink, cfg Config, routes route.R
 	if cfg.Logger == nil {
 		e.cfg.Logger = logging.Fallback(e.inheritedLogger)
 	}
+	e.cfg.Logger = logging.Guard(e.cfg.Logger)
 	e.job = newJob(conn, e.cfg, routes)
 	e.reporter = newReporter(e.job)
 	e.guard = &guard.Guard{

@@ -23,7 +23,7 @@ func TryFollow(ctx context.Context, conn lockkeeper.Conn, cfg Config) (FollowSta
 		return FollowState{}, err
 	}
 
-	cfg.Logger = cmp.Or(cfg.Logger, logging.Fallback(slog.Default))
+	cfg.Logger = logging.Guard(cmp.Or(cfg.Logger, logging.Fallback(slog.Default)))
 	state, err := scan.TryFollow(ctx, newJob(conn, cfg, compileMappings(cfg.Mappings)))
 	return FollowState(state), err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/hosttest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -52,6 +53,23 @@ func TestStandbyTakesOverWhenActiveWorkerStops(t *testing.T) {
 		env.AssertDirtyAndParked(0, 0) // acknowledged as well
 		assert.Equal(t, lockHolder(env, b.Locks), "")
 	})
+}
+
+func TestBlockedLoggerStopsNeitherFlushingNorTakeover(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	gate := hosttest.NewGate(t)
+	gate.Block()
+	a := env.StartWorker("a", env.Sink, func(cfg *flush.Config) { cfg.Logger = gate.Logger() })
+	defer gate.Unblock() // before the cleanup stops the worker
+
+	env.SetMarked("player:1", "points", "1")
+	env.WaitForRows(flushtest.SelectPlayers, "1 - 1")
+	b := env.StartWorker("b", env.NewSink(env.Database.Open(t)), nil)
+	a.Stop()
+
+	redistest.WaitFor(t, "b is active", func() bool { return b.LastEpoch.Load() > 0 })
+	assert.Greater(t, gate.Blocked(), 0)
 }
 
 // startBlockedWorker starts a worker that blocks between reading and writing its first batch, until resume is called.

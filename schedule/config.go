@@ -63,6 +63,7 @@ func (c Config) withDefaults(locks *lockkeeper.Client) Config {
 		c.Logger = logging.Fallback(locks.Logger)
 	}
 
+	c.Logger = logging.Guard(c.Logger)
 	return c
 }
 

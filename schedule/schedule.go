@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -97,6 +98,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 
 	defer s.running.Store(false)
+	defer logging.Flush(context.WithoutCancel(ctx), s.cfg.Logger)
 
 	work, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -1,2 +1,2 @@
-// Package logging provides the logger that the library uses when a Config has no Logger.
+// Package logging provides the library's default logger, and keeps a blocked logger from blocking the library.
 package logging

@@ -27,7 +27,7 @@ type importRule struct{ from, to string }
 // may import lab, and only lab may import cmd.
 var importRules = []importRule{
 	{from: ".", to: `
-		internal/logging internal/lock/lockproto internal/lock/clock internal/lock/tasks internal/redis/transport
+		internal/hostcall internal/logging internal/lock/lockproto internal/lock/clock internal/lock/tasks internal/redis/transport
 		internal/lock/core internal/redis/breaker internal/redis/script internal/redis/replication internal/backoff`},
 	{from: "internal/lock/core"},
 	{from: "internal/flushstate"},
@@ -39,7 +39,8 @@ var importRules = []importRule{
 	{from: "internal/backoff"},
 	{from: "internal/lock/clock", to: "internal/lock/core internal/backoff"},
 	{from: "internal/lock/tasks"},
-	{from: "internal/logging"},
+	{from: "internal/hostcall"},
+	{from: "internal/logging", to: "internal/hostcall"},
 	{from: "internal/lock/lockproto", to: "internal/lock/core internal/redis/script"},
 	{from: "internal/redis/transport", to: `
 		internal/lock/clock internal/lock/tasks internal/lock/core internal/redis/breaker internal/redis/script
@@ -65,6 +66,7 @@ var importRules = []importRule{
 	{from: "internal/memredis", to: "."},
 	{from: "internal/test/assert"},
 	{from: "internal/test/require", to: "internal/test/assert"},
+	{from: "internal/test/hosttest"},
 	{from: "internal/test/testcost"},
 	{from: "internal/test/zonetest", to: "internal/test/require"},
 	{from: "internal/test/sqltest", to: "internal/test/testcost"},
@@ -196,7 +198,7 @@ const (
 // stdlibOnly lists the packages whose non-test code needs only the standard library. A program that
 // imports only these downloads nothing else.
 const stdlibOnly = `
-	. internal/logging internal/lock/lockproto internal/lock/clock internal/lock/tasks internal/redis/transport
+	. internal/hostcall internal/logging internal/lock/lockproto internal/lock/clock internal/lock/tasks internal/redis/transport
 	internal/redis/breaker internal/lock/core internal/flushstate internal/schedulerules internal/redis/script
 	internal/redis/replication internal/backoff internal/setting internal/text internal/keyspace
 	internal/admin/foreign internal/admin/monitor internal/admin/operate internal/admin/web dashboard
