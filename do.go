@@ -13,7 +13,7 @@ import (
 //
 // Do returns nil only if fn returned nil and the lock was held throughout. If the lease was lost, the
 // error matches both [ErrLost] and any error from fn. If Do stops waiting while the lock is still held,
-// the error matches [ErrSkipped].
+// the error matches [ErrSkipped]. If fn fails while the lease is valid, Do returns fn's own error value.
 //
 // It is not an error if Redis does not respond to the release, because the work completed under the
 // lock. The release is retried in the background. See [Lease.Release] for how long Do waits for it.
@@ -45,7 +45,7 @@ func (l *Lock) do(ctx context.Context, mode acquireMode, fn func(ctx context.Con
 	lease, err := l.acquire(ctx, mode)
 	if held, ok := err.(*HeldError); ok {
 		skipped := *held // Trace.Acquire may have kept the original
-		skipped.isSkipped = true
+		skipped.markSkipped()
 		return &skipped
 	}
 
@@ -53,12 +53,7 @@ func (l *Lock) do(ctx context.Context, mode acquireMode, fn func(ctx context.Con
 		return err
 	}
 
-	err = lease.run(ctx, fn)
-	if errors.Is(err, ErrSkipped) {
-		return &startedError{err}
-	}
-
-	return err
+	return withoutSkip(lease.run(ctx, fn))
 }
 
 // run runs fn under the lease, and releases it however fn ends.
