@@ -66,6 +66,7 @@ type release struct {
 	isPassed    bool  // another call of this process uses the lock
 	err         error // the result, if it is known without the server
 
+	used uint64         // core.Hold.Used when the turn ended; a late reply to RaiseFence may still change the hold
 	next acquireRequest // reacquires the lock for local waiters; its Owner is "" if there are none
 
 	wasCombined bool  // the first request was part of one request for all locks of All
@@ -147,6 +148,7 @@ func (r *release) endTurnLocked() {
 		r.next = h.waitQueue.nextRequest(r.began, core.SentInBackground, h.core.Lease.Until())
 	}
 
+	r.used = h.core.Used()
 	r.needsServer = true
 	c.awaitingRelease[h] = struct{}{}
 	c.tasks.BeginWork() // finish ends it
@@ -257,7 +259,7 @@ func (r *release) continueInBackground(ctx context.Context, cause error) {
 
 	p := h.startPendingReleaseLocked(ctx, core.Unanswered{})
 	p.lastErr = cause
-	p.usedFence = r.usedFence()
+	p.usedFence = max(p.usedFence, r.usedFence())
 	p.promisedUntil = min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
 	if c.closed { // don't delay the shutdown for a key that has expired
 		p.machine.ExpiresBy(r.began.Add(h.core.Lease.KeyLife(r.began)))
@@ -269,7 +271,7 @@ func (r *release) continueInBackground(ctx context.Context, cause error) {
 func (r *release) usedFence() uint64 {
 	l := r.lease
 	c := l.lock.c
-	used := l.hold.core.Used()
+	used := r.used
 	if c.clock.NowOrEarlier().Sub(l.began) > c.cfg.FenceTTL/2 { // the counter may be gone, and the server's clock set back
 		used = max(used, uint64(l.Fence()))
 	}
