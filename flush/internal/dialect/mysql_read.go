@@ -51,11 +51,18 @@ func (s mysql) selectExpression(p *plan, i int) string {
 }
 
 // listParents reads one page of parents. after is the last parent of the previous page, or empty for the first page.
+// It uses GROUP BY, because DISTINCT would compare and sort a key as it is selected, such as a date as bytes.
 func (s mysql) listParents(
 	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
 ) error {
 	columns := s.pagingColumns(p)
-	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + commaList(columns) +
+	selected := slices.Clone(columns)
+	for i, column := range columns {
+		if isPlainColumn := column == p.quotedColumns[i]; isPlainColumn {
+			selected[i] = s.selectExpression(p, i)
+		}
+	}
+	text := s.statementPrefix(p, "SELECT") + commaList(selected) +
 		" FROM " + p.quotedName + p.whereParentNotNull()
 
 	var args []any
@@ -65,7 +72,7 @@ func (s mysql) listParents(
 		text += " AND (" + condition + ")"
 	}
 
-	text += " ORDER BY " + commaList(columns) + " LIMIT ?"
+	text += " GROUP BY " + commaList(columns) + " ORDER BY " + commaList(columns) + " LIMIT ?"
 	args = append(args, limit)
 	return query(ctx, q, scan, text, args...)
 }

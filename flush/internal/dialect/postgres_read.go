@@ -66,7 +66,11 @@ func (s postgres) listParentsSQL(p *plan, after []any) string {
 	if len(after) > 0 {
 		start := make([]string, len(after))
 		for i := range start {
-			start[i] = s.codecOf(p, i).convert(s.parameter(p, i))
+			parameter := s.parameter(p, i)
+			if s.sentType(p, i) == "bytea" {
+				parameter = "$" + strconv.Itoa(i+1) + byteaViaText
+			}
+			start[i] = s.codecOf(p, i).convert(parameter)
 		}
 		text += " AND (" + parent + ") > (" + commaList(start) + ")"
 	}

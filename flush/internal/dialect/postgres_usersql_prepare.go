@@ -57,6 +57,10 @@ func (b *postgresBinding) newCastSearch(tx preparer, i int) *castSearch {
 // noCast lets the server infer the type of a parameter.
 const noCast = ""
 
+// byteaViaText is the cast for bytes, which are sent as a hex string. lib/pq would encode that string a second time if
+// the parameter's own type were bytea.
+const byteaViaText = "::text::bytea"
+
 // possibleCasts returns the candidate casts for a parameter, best first. PostgreSQL needs one type per parameter,
 // and none suits every statement: an integer can be added to a date, for example, but a bigint can't.
 //
@@ -86,6 +90,8 @@ func possibleCasts(param Column) []string {
 		return []string{natural, "::jsonb", "::text"}
 	case value.Date, value.UUID:
 		return []string{natural, "::text"}
+	case value.Bytes:
+		return []string{byteaViaText}
 	}
 	return []string{natural}
 }

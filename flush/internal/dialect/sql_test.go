@@ -247,12 +247,12 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 			},
 			{
 				kind: "query",
-				text: "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL ORDER BY ~k~, ~n~ LIMIT ?",
+				text: "SELECT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL GROUP BY ~k~, ~n~ ORDER BY ~k~, ~n~ LIMIT ?",
 				args: []any{7},
 			},
 			{
 				kind: "query",
-				text: "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL AND ((~k~ > ?) OR (~k~ = ? AND ~n~ > ?)) ORDER BY ~k~, ~n~ LIMIT ?",
+				text: "SELECT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL AND ((~k~ > ?) OR (~k~ = ? AND ~n~ > ?)) GROUP BY ~k~, ~n~ ORDER BY ~k~, ~n~ LIMIT ?",
 				args: []any{"a", "a", int64(1), 7},
 			},
 		},
