@@ -21,7 +21,8 @@ var _ Sink = (*SQL)(nil)
 // NewSQL returns a sink for the tables in mappings, without contacting the database. An engine that writes to it
 // can use all or some of these mappings, in any order.
 //
-// Open db as documented for its [sqlfence.Dialect]. The caller is responsible for closing it.
+// db can be the application's own pool. The sink applies the settings and timeouts that it needs within its own
+// transactions, and leaves none on a connection. The caller is responsible for closing db.
 func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	fence, err := sqlfence.New(db, d)
 	if err != nil {

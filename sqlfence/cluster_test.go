@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/sqltx"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -96,7 +97,7 @@ func TestWriteUpdatesFenceRowUnlessServerIsStandalone(t *testing.T) {
 				defer func() { _ = db.Close() }() // no connection is open
 				fences, err := New(db, MySQL)
 				require.NoError(t, err)
-				claim := &Claim{store: fences, resource: "r", fence: 7, owner: "me"}
+				claim := &Claim{store: fences, begin: sqltx.Plain(db), resource: "r", fence: 7, owner: "me"}
 
 				// The cached result of SHOW expires before the third write.
 				var writes []string

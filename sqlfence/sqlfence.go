@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/sqltx"
 )
 
 // ErrFenced indicates that the database has a newer claim, so this holder must stop writing. Use
@@ -182,7 +183,7 @@ func checkClaim(resource string, holder Holder) error {
 // claimOnce claims without a repair. It inserts the row only if it is missing, and in a transaction of its own.
 // On InnoDB, transactions that insert an existing row share its lock, and then none of them could change it.
 func (s *Store) claimOnce(ctx context.Context, resource string, fence lockkeeper.Fence, owner string) (*Claim, error) {
-	c := &Claim{store: s, resource: resource, fence: fence, owner: owner}
+	c := &Claim{store: s, begin: sqltx.BeginnerFrom(ctx, s.db), resource: resource, fence: fence, owner: owner}
 	err := again(ctx, isPassing, func() error {
 		err := c.install(ctx)
 		if !errors.Is(err, errNoRow) {
@@ -200,22 +201,6 @@ func (s *Store) claimOnce(ctx context.Context, resource string, fence lockkeeper
 	}
 
 	return c, nil
-}
-
-// inTx runs f in a transaction, and commits unless it fails.
-func (s *Store) inTx(ctx context.Context, f func(tx *sql.Tx) error) error {
-	tx, err := s.db.BeginTx(ctx, s.tx)
-	if err != nil {
-		return err
-	}
-
-	defer func() { _ = tx.Rollback() }() // has no effect after a commit; also runs if f panics
-
-	if err := f(tx); err != nil {
-		return err
-	}
-
-	return tx.Commit()
 }
 
 // opWrite is the operation whose errors usually come from the caller's function.
@@ -245,6 +230,7 @@ func isMissing(err error) bool {
 // safe for concurrent use.
 type Claim struct {
 	store    *Store
+	begin    sqltx.Beginner
 	resource string
 	fence    lockkeeper.Fence
 	owner    string
@@ -261,7 +247,7 @@ func (c *Claim) Epoch() int64 { return c.epoch.Load() }
 // install writes the claim's pair into the row. It returns errNoRow if there was no row.
 func (c *Claim) install(ctx context.Context) error {
 	s, f := c.store, int64(c.fence)
-	return s.inTx(ctx, func(tx *sql.Tx) error {
+	return c.begin.Run(ctx, s.tx, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, s.sql.claim, f, f, c.owner, c.resource, f, f, c.owner); err != nil {
 			return err
 		}
@@ -329,6 +315,9 @@ func (c *Claim) check(ctx context.Context, tx *sql.Tx) error {
 
 // Write runs f in a transaction, calls [Claim.Check], and commits.
 //
+// f must return at its first database error. After a deadlock, MySQL and MariaDB have already rolled the
+// transaction back, so any further statement would commit on its own, without the fencing check.
+//
 // If the commit fails with an error other than [ErrFenced], the transaction may or may not have
 // committed, so the writes must be idempotent.
 func (c *Claim) Write(ctx context.Context, f func(ctx context.Context, tx *sql.Tx) error) error {
@@ -336,7 +325,7 @@ func (c *Claim) Write(ctx context.Context, f func(ctx context.Context, tx *sql.T
 		return errors.New("sqlfence: nil function")
 	}
 
-	err := c.store.inTx(ctx, func(tx *sql.Tx) error {
+	err := c.begin.Run(ctx, c.store.tx, func(tx *sql.Tx) error {
 		if err := f(ctx, tx); err != nil {
 			return err
 		}
@@ -356,7 +345,7 @@ func (c *Claim) Write(ctx context.Context, f func(ctx context.Context, tx *sql.T
 func (c *Claim) RaiseEpoch(ctx context.Context, seen int64) error {
 	var raised Row
 	err := again(ctx, isPassing, func() error {
-		return c.store.inTx(ctx, func(tx *sql.Tx) (err error) {
+		return c.begin.Run(ctx, c.store.tx, func(tx *sql.Tx) (err error) {
 			if _, err := tx.ExecContext(ctx, c.store.sql.raise, seen, c.resource, int64(c.fence), c.owner); err != nil {
 				return err
 			}

@@ -4,8 +4,8 @@
 // # Structure
 //
 // Each database implements the interface in server.go, in the files that start with its name, and is listed in
-// servers.go. Those files share the suffixes _catalog, _types, _read, _write, _errors and _usersql, and MySQL also has
-// _locks. All other files are independent of the database.
+// servers.go. Those files share the suffixes _catalog, _types, _read, _write, _errors and _usersql. Only some
+// databases need _locks or _transaction. All other files are independent of the database.
 //
 // A Table describes what a mapping writes, and a tableInfo (catalog.go) describes the actual table. A plan (plan.go)
 // combines them into a codec for each column and a strategy for writing. Start reading at DB.Apply in write.go.

@@ -70,7 +70,8 @@ func (f *fake) ExecContext(_ context.Context, text string, args []driver.NamedVa
 }
 
 func (f *fake) QueryContext(_ context.Context, text string, named []driver.NamedValue) (driver.Rows, error) {
-	if strings.Contains(text, " AS trait") || strings.Contains(text, "@@sql_mode") {
+	if strings.Contains(text, " AS trait") || strings.Contains(text, "@@sql_mode") ||
+		strings.Contains(text, "idle_in_transaction_session_timeout") {
 		return &fakeRows{}, f.fail
 	}
 	catalogQueries := []string{"pg_attribute a JOIN pg_class", "information_schema.COLUMNS", "pragma_table_xinfo"}

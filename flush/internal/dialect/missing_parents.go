@@ -103,11 +103,11 @@ func (db *DB) findMissingParentKeys(ctx context.Context, pool *sql.DB, t *Table,
 
 	// A parent that an open transaction has inserted doesn't count as missing, because a foreign key check
 	// would wait for that transaction. Look again, this time including uncommitted rows.
-	tx, err := pool.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
+	tx, end, err := db.Beginner(pool, 0)(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = tx.Rollback() }() // it has only read
+	defer end() // it has only read
 	return db.findMissing(ctx, tx, t, missing)
 }
 
@@ -284,11 +284,11 @@ func (t *parentTrial) runTransaction(ctx context.Context, pool *sql.DB) error {
 		maxDuration = 200 * time.Millisecond // the written rows stay locked until the rollback
 	)
 
-	tx, err := pool.BeginTx(ctx, nil)
+	tx, end, err := t.db.Beginner(pool, 0)(ctx, nil)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // a connection that fails here is closed, which undoes the rows too
+	defer end() // a connection that fails here is closed, which undoes the rows too
 	if err := t.db.setUpTrial(ctx, tx, t.table); err != nil {
 		return err
 	}

@@ -75,6 +75,8 @@ var mysqlFacts = facts{
 	// go-sql-driver/mysql reports this for a value above max_allowed_packet.
 	unsendableMessage: "packet for query is too large",
 
+	hasTimeoutsQuery: mysqlHasTimeoutsQuery,
+
 	// In both queries, highRowLimit keeps the session's sql_select_limit from truncating the result.
 	agesQuery: `SELECT TABLE_NAME, TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = DATABASE() AND CREATE_TIME IS NOT NULL AND TABLE_NAME IN (%s)` + highRowLimit,

@@ -23,9 +23,8 @@ type mysqlBinding struct {
 
 // A mysqlStatement is one of the user's statements.
 type mysqlStatement struct {
-	parsed      *usersql.Statement
-	settings    []string // the settings that it needs, excluding lock timeouts
-	waitingText string   // the SQL to send if it may wait briefly for a locked row
+	parsed   *usersql.Statement
+	settings []string // the settings that it needs, excluding lock timeouts
 }
 
 // bindStatements checks the user's statements, and rewrites them for this server and session.
@@ -61,13 +60,8 @@ func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersq
 		return "", err
 	}
 	noWait := slices.Concat(settings, b.waitSettings(shortestLockWait))
-	withWait := slices.Concat(settings, b.waitSettings(briefWait))
 
-	b.statements = append(b.statements, mysqlStatement{
-		parsed:      stmt,
-		settings:    settings,
-		waitingText: b.render(stmt, withWait),
-	})
+	b.statements = append(b.statements, mysqlStatement{parsed: stmt, settings: settings})
 	return b.render(stmt, noWait), nil
 }
 
@@ -118,9 +112,10 @@ func (b *mysqlBinding) chooseTexts(locking Locking) []string {
 		return b.texts
 	}
 
+	waitSettings := b.waitSettings(max(briefWait, locking.MaxWait))
 	texts := slices.Clone(b.texts)
 	for i, stmt := range b.statements {
-		texts[i] = stmt.waitingText
+		texts[i] = b.render(stmt.parsed, slices.Concat(stmt.settings, waitSettings))
 		nextMayWait := locksOnlyNewRows(stmt.parsed) || locking.IsStarving
 		if !nextMayWait {
 			break

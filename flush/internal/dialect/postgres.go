@@ -51,6 +51,8 @@ var postgresFacts = facts{
 	timeoutCodes:      []string{"57014"},          // query_canceled
 	unsendableMessage: "failed to encode args[",   // from the pgx driver
 
+	hasTimeoutsQuery: "SELECT " + postgresHasIdleTimeout,
+
 	// A foreign key check neither sees nor waits for an uncommitted parent row, so an open transaction may still
 	// supply it. This query lists the transactions that have written to table $1 or its partitions, by the
 	// RowExclusiveLock that each holds until it ends.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/sqltx"
 )
 
 // A server implements what differs between databases. Its methods are grouped by subject in the interfaces below.
@@ -166,6 +167,12 @@ type serverPositions interface {
 
 // serverLocks limits how long a flush waits for the application's locks.
 type serverLocks interface {
+	// beginWithTimeouts is a sqltx.Beginner whose transactions have IdleTimeout and a lock timeout of at least
+	// lockWait. Only a database with facts.hasTimeoutsQuery needs it.
+	beginWithTimeouts(
+		ctx context.Context, pool *sql.DB, opts *sql.TxOptions, lockWait time.Duration,
+	) (tx *sql.Tx, end func(), err error)
+
 	// limitWaits applies facts.settingsSQL, and sets the transaction's lock timeout. 0 means as short as
 	// possible. It does nothing on a database without per-transaction settings, where any timeouts are set
 	// per statement (tableInfo.limits).
@@ -262,6 +269,7 @@ type facts struct {
 	namesNoConstraint   bool // a foreign key violation doesn't name the constraint
 	readsUncommitted    bool // READ UNCOMMITTED shows the rows that open transactions have inserted
 
+	hasTimeoutsQuery  string // selects whether the session has short timeouts; "" if the database has none
 	writersQuery      string // lists the open transactions that have written to a table
 	agesQuery         string // selects the age of each table in seconds
 	otherCommitsQuery string // selects a number that changes when another connection commits
@@ -302,6 +310,12 @@ func (defaults) readSession(context.Context, Queryer, *tableInfo) error   { retu
 func (defaults) readZone(context.Context, Queryer) (localZone, error)     { return localZone{}, nil }
 func (defaults) findSimilarTable(context.Context, Queryer, string) string { return "" }
 func (defaults) checkPrivileges(context.Context, Queryer, string) error   { return nil }
+
+func (defaults) beginWithTimeouts(
+	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, _ time.Duration,
+) (*sql.Tx, func(), error) {
+	return sqltx.Plain(pool)(ctx, opts)
+}
 
 func (defaults) limitWaits(context.Context, *sql.Tx, time.Duration) error { return nil }
 func (defaults) reserveTable(context.Context, *sql.Tx, string) error      { return nil }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// WriteTimeout is the timeout of one transaction.
+	// WriteTimeout is the timeout of one transaction. It must not exceed dialect.IdleTimeout.
 	WriteTimeout = 30 * time.Second
 
 	// ControlInterval is how often the active worker checks for operator requests while idle.

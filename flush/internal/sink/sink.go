@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/sqltx"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -86,8 +87,14 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*s
 	if err := s.CheckConnections(); err != nil {
 		return nil, err
 	}
-	claim, err := s.Fence.Claim(ctx, resource(job), holder)
+	claim, err := s.Fence.Claim(sqltx.WithBeginner(ctx, s.beginFenced), resource(job), holder)
 	return claim, s.explainFenceWrite(ctx, err)
+}
+
+// beginFenced starts a transaction of the job's claim, with timeouts that let its first change wait as planned.
+func (s *SQL) beginFenced(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, func(), error) {
+	begin := s.Tables.Beginner(s.DB, TxOptionsFrom(ctx).FirstLockTimeout)
+	return begin(ctx, opts)
 }
 
 // explainFenceWrite is like explain, for a write to lockkeeper_fence. Such a write can also fail because Lockkeeper's
@@ -133,7 +140,7 @@ func (s *SQL) ReadPositions(ctx context.Context, job string) (map[int]string, er
 // MovePositions updates staging log positions in a separate transaction. It returns dialect.ErrMoved unless every hash
 // slot was at its expected position.
 func (s *SQL) MovePositions(ctx context.Context, job string, moves []dialect.Move) error {
-	return dialect.InTransaction(ctx, s.DB, func(tx *sql.Tx) error {
+	return s.Tables.InTransaction(ctx, s.DB, func(tx *sql.Tx) error {
 		return s.Tables.MovePositions(ctx, tx, job, moves)
 	})
 }

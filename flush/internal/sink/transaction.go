@@ -137,7 +137,7 @@ func (t *transaction) awaitFirstRow(ctx context.Context, maxWait time.Duration) 
 // writeFirstThenRest writes the first change with statements that may wait for a lock, and the rest without waiting.
 func (t *transaction) writeFirstThenRest(ctx context.Context, limits Limits) error {
 	// IsStarving means that locks have blocked this change repeatedly, which lets more of its statements wait.
-	locking := dialect.Locking{MayWait: true, IsStarving: limits.IsStarving}
+	locking := dialect.Locking{MayWait: true, MaxWait: limits.FirstLockTimeout, IsStarving: limits.IsStarving}
 	if err := t.apply(ctx, t.changes[:1], locking); err != nil {
 		return err
 	}

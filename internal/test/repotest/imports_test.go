@@ -71,12 +71,13 @@ var importRules = []importRule{
 	{from: "internal/test/zonetest", to: "internal/test/require"},
 	{from: "internal/test/sqltest", to: "internal/test/testcost"},
 	{from: "internal/sqlerr"},
+	{from: "internal/sqltx"},
 	{from: "internal/store", to: "sqlfence internal/sqlerr"},
 	{from: "internal/test/storetest", to: `
 		. sqlfence internal/store internal/test/sqltest internal/test/assert internal/test/require`},
 	// its tests run a flush and a schedule
 	{from: "lockkeepertest", to: ". internal flush schedule sqlfence"},
-	{from: "sqlfence", to: ". internal/flushstate"},
+	{from: "sqlfence", to: ". internal/flushstate internal/sqltx"},
 	{from: flushtest, to: `
 		. flush sqlfence adapters/goredisconn internal/redis/script internal/test/redistest internal/store
 		internal/test/storetest internal/test/assert internal/test/require`},
@@ -86,7 +87,7 @@ var importRules = []importRule{
 	{from: "flush/internal/usersql", to: "flush/internal/value internal/setting"},
 	{from: "flush/internal/dialect", to: `
 		sqlfence flush/internal/usersql flush/internal/value flush/internal/lists internal/setting
-		internal/sqlerr`},
+		internal/sqlerr internal/sqltx`},
 	{from: "flush/internal/source", to: `
 		. internal/lock/core internal/flushstate internal/redis/script internal/redis/replication internal/backoff
 		flush/internal/rows flush/internal/value flush/internal/lists`},
@@ -117,7 +118,7 @@ var importRules = []importRule{
 	{from: "flush/internal/sink", to: `
 		sqlfence internal/flushstate internal/redis/script internal/backoff flush/internal/batch
 		flush/internal/dialect flush/internal/job flush/internal/retry flush/internal/route flush/internal/rows
-		flush/internal/source flush/internal/lists`},
+		flush/internal/source flush/internal/lists internal/sqltx`},
 	{from: "flush/internal/take", to: `
 		sqlfence internal/flushstate internal/redis/script flush/internal/batch flush/internal/dialect
 		flush/internal/job flush/internal/ledger flush/internal/retry flush/internal/route flush/internal/rows

@@ -81,12 +81,12 @@ func checkSessions(f *Facts) []Finding {
 			"the worker may see different tables or rows than you expect", "create a dedicated role for the flush job and apply the settings with ALTER ROLE, which also works through a connection pooler")
 	case d.Settings.IdleForever:
 		return problem(Warning, "idle transactions never time out (idle_in_transaction_session_timeout 0)",
-			"a worker that hangs during a transaction keeps its row locks and blocks the next worker",
+			"a worker that hangs during a transaction keeps its row locks for 30 s, and blocks the next worker",
 			"set these timeouts on a role dedicated to the flush job; they affect every "+
 				"new session of the role, including your application's if it shares the role", store.LimitsForRole(d.User)...)
 	case d.Settings.HidesIdleLimit:
 		return problem(Note, "the database does not report its idle transaction timeout",
-			"without a timeout, a worker that hangs during a transaction keeps its row locks", "check the settings of your managed service")
+			"without a timeout, a worker that hangs during a transaction may keep its row locks", "check the settings of your managed service")
 	}
 
 	return pass("idle transactions time out")

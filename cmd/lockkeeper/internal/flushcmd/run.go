@@ -247,7 +247,7 @@ func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *f
 	}
 
 	if settings.IdleForever {
-		a.Log.Warn("a pooler drops the session timeouts, so a worker that hangs in a transaction keeps its rows locked; "+
+		a.Log.Warn("a pooler drops the session timeouts, so a worker that hangs in a transaction keeps its rows locked for 30 s; "+
 			"set the timeouts on a dedicated role, as shown by lockkeeper doctor -f", "job", j.Job)
 	}
 

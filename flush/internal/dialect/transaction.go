@@ -1,0 +1,84 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sqltx"
+)
+
+// database/sql rolls a transaction back when its context ends, but it can't if the process is frozen or cut off. An
+// application's pool usually has no server-side timeouts either, so the flush sets them for its own transactions. They
+// never extend a session's own timeouts, and don't outlast the transaction.
+
+// IdleTimeout is how long the server lets one of the flush's transactions sit idle. It equals the timeout of a write,
+// so it can't end a transaction that could still commit, however slow a mapping's Go function is.
+const IdleTimeout = 30 * time.Second
+
+// A sessionCheck records whether a pool's transactions need timeouts of their own.
+type sessionCheck struct {
+	at            time.Time
+	needsTimeouts bool
+}
+
+// maxSessionCheckAge limits how long a sessionCheck is trusted, because a failover can bring other settings.
+const maxSessionCheckAge = time.Minute
+
+// errTimeoutsNotSet means that the statement that sets a transaction's timeouts has failed.
+var errTimeoutsNotSet = errors.New("set the transaction's timeouts")
+
+// InTransaction calls f in a new transaction, and commits that unless f fails.
+func (db *DB) InTransaction(ctx context.Context, pool *sql.DB, f func(tx *sql.Tx) error) error {
+	return db.Beginner(pool, 0).Run(ctx, nil, f)
+}
+
+// Beginner returns the function that starts the flush's transactions. Their timeouts allow a statement to wait for a
+// row lock for at least lockWait. If a proxy refuses the timeouts, the transaction runs without them.
+func (db *DB) Beginner(pool *sql.DB, lockWait time.Duration) sqltx.Beginner {
+	beginPlain := sqltx.Plain(pool)
+	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, func(), error) {
+		if !db.needsTimeouts(ctx, pool) {
+			return beginPlain(ctx, opts)
+		}
+
+		tx, end, err := db.server.beginWithTimeouts(ctx, pool, opts, lockWait)
+		if !errors.Is(err, errTimeoutsNotSet) {
+			return tx, end, err
+		}
+		if wasRefused := sqlerr.Code(err) != ""; wasRefused {
+			db.sessions.Store(&sessionCheck{at: time.Now(), needsTimeouts: false})
+		}
+		return beginPlain(ctx, opts)
+	}
+}
+
+// needsTimeouts reports whether the pool's sessions may lack short timeouts. Those of the binary have them, which saves
+// round trips in every transaction.
+func (db *DB) needsTimeouts(ctx context.Context, pool *sql.DB) bool {
+	text := db.server.facts().hasTimeoutsQuery
+	if text == "" {
+		return false
+	}
+	if last := db.sessions.Load(); last != nil && time.Since(last.at) < maxSessionCheckAge {
+		return last.needsTimeouts
+	}
+
+	var hasTimeouts bool
+	if err := query(ctx, pool, scanInto(&hasTimeouts), text); err != nil {
+		return true
+	}
+	db.sessions.Store(&sessionCheck{at: time.Now(), needsTimeouts: !hasTimeouts})
+	return !hasTimeouts
+}
+
+// setTimeouts runs a statement that sets timeouts. Its error matches errTimeoutsNotSet.
+func setTimeouts(ctx context.Context, q Queryer, text string) error {
+	if _, err := q.ExecContext(ctx, text); err != nil {
+		return fmt.Errorf("%w: %w", errTimeoutsNotSet, err)
+	}
+	return nil
+}
