@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
@@ -24,6 +25,29 @@ func (e *Engine) warnOfSettings() {
 		for _, warning := range warnings {
 			e.job.Log.Warn(warning, "mapping", r.Name)
 		}
+	}
+}
+
+// warnOfServers logs the settings of Redis and the database that would give wrong data. The job runs regardless.
+func (e *Engine) warnOfServers(ctx context.Context) {
+	// The binary makes stricter checks, and words its advice for a config file.
+	if _, isBinary := e.sink.Sink.(interface{ OmitServerWarnings() }); isBinary {
+		return
+	}
+
+	eviction, isVisibleToScripts, err := e.job.Ledger.ReadEviction(ctx, source.OwnSlot)
+	if err == nil && !isVisibleToScripts {
+		eviction = e.job.Redis.AskEviction(ctx)
+	}
+	if eviction.MayLoseAnyKey() {
+		e.job.WarnOnce("", "Redis may evict unflushed changes; set maxmemory-policy noeviction", "policy", eviction.Policy)
+	}
+
+	if e.sink.tables == nil {
+		return
+	}
+	for _, warning := range e.sink.tables.CollectPoolWarnings(ctx, e.job.Routes) {
+		e.job.WarnOnce("", warning)
 	}
 }
 

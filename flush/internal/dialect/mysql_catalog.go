@@ -133,6 +133,35 @@ WHERE ` + mysqlIsTable
 	return nil
 }
 
+// readPoolInfo selects an arbitrary DATETIME, which the driver returns as a time.Time in its zone if parseTime is set.
+func (s mysql) readPoolInfo(ctx context.Context, q Queryer) (PoolInfo, error) {
+	const text = "SELECT @@version, @@character_set_client, @@character_set_connection, " +
+		"CAST('2000-01-01 12:00:00' AS DATETIME) LIMIT 1"
+	var version, clientCharset, connectionCharset string
+	var datetime any
+	if err := query(ctx, q, scanInto(&version, &clientCharset, &connectionCharset, &datetime), text); err != nil {
+		return PoolInfo{}, err
+	}
+
+	var info PoolInfo
+	if !s.isMariaDB && strings.Contains(strings.ToLower(version), "mariadb") {
+		// MariaDB ignores the optimizer hints that carry a statement's settings on MySQL.
+		info.dialectWarning = "the server is MariaDB, but the dialect is sqlfence.MySQL, " +
+			"so values can be truncated and times shifted: use sqlfence.MariaDB"
+	}
+	if isUTF8MB3(clientCharset) || isUTF8MB3(connectionCharset) {
+		info.textWarning = "the connection's character set is utf8 (utf8mb3), " +
+			"so text with emoji or other 4-byte characters is rejected or altered: connect with charset=utf8mb4"
+	}
+	if parsed, isTime := datetime.(time.Time); isTime {
+		info.driverZone = parsed.Location()
+	}
+	return info, nil
+}
+
+// isUTF8MB3 recognizes both names of the character set. Older servers report utf8.
+func isUTF8MB3(charset string) bool { return charset == "utf8mb3" || charset == "utf8" }
+
 // readZone returns the time zone that the application presumably uses. That is the session's zone unless it is
 // +00:00, and otherwise the server's default. A session at +00:00 says nothing about the application, because the
 // lockkeeper binary sets that zone on its own connections.

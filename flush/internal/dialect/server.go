@@ -50,6 +50,9 @@ type serverCatalog interface {
 	readColumns(ctx context.Context, q Queryer, info *tableInfo) error
 	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error
 
+	// readPoolInfo inspects the connection and its driver.
+	readPoolInfo(ctx context.Context, q Queryer) (PoolInfo, error)
+
 	// readZone returns the database's own time zone.
 	readZone(ctx context.Context, q Queryer) (localZone, error)
 
@@ -307,6 +310,7 @@ func (defaults) lacksCharacter(error) bool              { return false }
 func (defaults) nullColumn(error) string                { return "" }
 
 func (defaults) readSession(context.Context, Queryer, *tableInfo) error   { return nil }
+func (defaults) readPoolInfo(context.Context, Queryer) (PoolInfo, error)  { return PoolInfo{}, nil }
 func (defaults) readZone(context.Context, Queryer) (localZone, error)     { return localZone{}, nil }
 func (defaults) findSimilarTable(context.Context, Queryer, string) string { return "" }
 func (defaults) checkPrivileges(context.Context, Queryer, string) error   { return nil }
