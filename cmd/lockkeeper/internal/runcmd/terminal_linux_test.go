@@ -21,12 +21,19 @@ const (
 	stateZombie  = "Z"
 )
 
-// greeter is a script that prints its process ID, and then greets the first name that it reads.
-const greeter = `echo "pid" "is" $$; until read name; do :; done; echo hello $name`
+const (
+	// printPID is a script that prints its process ID after reading a line, which shows that it has the terminal.
+	printPID = `echo "press" "enter"; read line; echo "pid" "is" $$`
 
-// readPID returns the process ID that a greeter has printed.
+	// greeter then greets the first name that it reads.
+	greeter = printPID + `; until read name; do :; done; echo hello $name`
+)
+
+// readPID returns the process ID of a command that begins with printPID.
 func readPID(t *testing.T, terminal *clitest.Terminal) int {
 	t.Helper()
+	terminal.WaitForOutput("press enter")
+	terminal.Type("\n")
 	terminal.WaitForOutput("pid is ")
 	pid, err := strconv.Atoi(terminal.WaitForOutput("\r\n"))
 	require.NoError(t, err)
@@ -102,7 +109,7 @@ func TestCommandResumedWithoutRunIsKilled(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	terminal := clitest.NewTerminal(t, redistest.Start(t))
-	terminal.Type(`$run --ttl 10s x -- sh -c 'echo "pid" "is" $$; exec sleep 600'` + "\n")
+	terminal.Type("$run --ttl 10s x -- sh -c '" + printPID + "; exec sleep 600'\n")
 	pid := readPID(t, terminal)
 	terminal.Type(clitest.CtrlZ)
 	terminal.WaitForOutput("Stopped")
