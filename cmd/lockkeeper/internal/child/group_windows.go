@@ -75,20 +75,26 @@ func startIn(job windows.Handle, cmd *exec.Cmd) error {
 		return err
 	}
 
-	var assigned error
-	err = cmd.Process.WithHandle(func(process uintptr) {
-		assigned = windows.AssignProcessToJobObject(job, windows.Handle(process))
-	})
-	if err == nil {
-		err = os.NewSyscallError("AssignProcessToJobObject", assigned)
-	}
-
-	if err != nil {
+	if err := assign(job, cmd.Process); err != nil {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
+		return err
 	}
 
-	return err
+	return nil
+}
+
+// assign adds a process to a job. It opens a second handle, because Process.WithHandle requires Go 1.26. The ID can't be
+// reused while p keeps the first one open.
+func assign(job windows.Handle, p *os.Process) error {
+	handle, err := windows.OpenProcess(windows.PROCESS_SET_QUOTA|windows.PROCESS_TERMINATE, false, uint32(p.Pid))
+	if err != nil {
+		return os.NewSyscallError("OpenProcess", err)
+	}
+
+	err = windows.AssignProcessToJobObject(job, handle)
+	_ = windows.CloseHandle(handle)
+	return os.NewSyscallError("AssignProcessToJobObject", err)
 }
 
 func isBareScript(error) bool { return false }
