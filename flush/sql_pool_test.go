@@ -2,6 +2,7 @@ package flush_test
 
 import (
 	"cmp"
+	"context"
 	"database/sql"
 	"fmt"
 	"io"
@@ -57,6 +58,21 @@ func TestTimestampKeysIgnoreDriverZone(t *testing.T) {
 
 		env.WaitForRows(selectHours, "9;11")
 	}, slots)
+}
+
+// In this mode, the literal '' is NULL: https://mariadb.com/kb/en/sql-mode/#empty_string_is_null
+func TestEmptyStringModeIsReported(t *testing.T) {
+	t.Parallel()
+	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {
+		sink := env.NewSink(openPool(env, "sql_mode=%27EMPTY_STRING_IS_NULL%27"))
+		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Timeout)
+		defer cancel()
+
+		_, err := sink.Identity(ctx)
+
+		require.NoError(t, err)
+		assert.ErrorContains(t, sink.CheckTables(ctx), "EMPTY_STRING_IS_NULL")
+	})
 }
 
 func TestWarningsAboutThePool(t *testing.T) {

@@ -119,7 +119,7 @@ SET claimed_at = CONCAT(LEFT(claimed_at, LENGTH(claimed_at) - 2), IF(claimed_at 
 WHERE resource = ? AND fence = ? AND owner = ?`,
 		locked: readRowSQL + `? LOCK IN SHARE MODE`,
 		raise:  `UPDATE lockkeeper_fence SET epoch = GREATEST(epoch, ?) + 1 WHERE resource = ? AND fence = ? AND owner = ?`,
-		name:   `UPDATE lockkeeper_fence SET owner = ? WHERE resource = ? AND owner = ''`,
+		name:   `UPDATE lockkeeper_fence SET owner = ? WHERE resource = ? AND LENGTH(owner) = 0`,
 	}
 }
 
