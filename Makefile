@@ -85,9 +85,9 @@ cover: deps ## cross-package statement coverage of the quick tests, in coverage.
 	@$(call gotest,.) $(ARGS) -coverpkg=./... -coverprofile=coverage.out $(PACKAGES); status=$$?; \
 	scripts/cover.sh coverage.out && go tool cover -html=coverage.out -o coverage.html && exit $$status
 
-test-all: deps-all lint ## lint, race detector, long tests, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and lab's short tests
-	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser test-plain-drivers \
-		test-plain-redis test-plain-valkey; status=$$?; scripts/deps.sh --report servers others; exit $$status
+test-all: deps-all lint ## lint, race detector, long tests, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs, the end-to-end suite and lab's short tests
+	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-race-endtoend \
+		test-plain-browser test-plain-drivers test-plain-redis test-plain-valkey; status=$$?; scripts/deps.sh --report servers others; exit $$status
 
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
@@ -154,7 +154,11 @@ test-versions-oldest test-versions-newest: deps
 	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(MariaDB|miniredis)' $(PACKAGES)
 
 test-race-lab:
-	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
+	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)|/endtoend')
+
+# One of the drivers needs cgo, as the race detector does.
+test-race-endtoend:
+	@$(call gotest,lab) $(RACE) ./endtoend
 
 test-plain-lab:
 	@$(call gotest,lab) -short ./pipe $$(go list -C lab -e ./... | grep -E '$(PLAIN)' | grep -v /browsertest)
