@@ -144,10 +144,15 @@ func TestHostileValuesAreStoredIdenticallyOrParked(t *testing.T) {
 		}
 	}
 
-	databases := append(slices.Clone(storetest.Kinds), storetest.Variants[0])
+	databases := append(slices.Clone(storetest.Kinds), "PostgreSQL behind a pooler", "MariaDB with the binary's settings")
 	storetest.ForDatabases(t, databases, func(t *testing.T, database storetest.Database) {
 		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), mappings...)
 		env.Config.MaxParked = 1
+		if database.IsMySQL() {
+			// The sink keeps its pool with loc=Local, but the checks must read stored times as UTC.
+			database.Options = "loc=UTC"
+			env.DB = database.Open(t)
+		}
 		env.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range cases {
 				h := &cases[i]

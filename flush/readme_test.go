@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"path/filepath"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -12,7 +11,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -97,9 +95,7 @@ func TestReadme(t *testing.T) {
 	assert.Equal(t, server.Do(t, "HGET", "player:7", "points"), "22")
 	assert.Equal[any](t, server.Do(t, "ZCARD", flush.KeysOf("", "players").Dirty), int64(2))
 
-	db, _, err := store.Open(ctx, "sqlite:"+filepath.Join(t.TempDir(), "x.db"))
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = db.Close() })
+	db := storetest.OpenFile(t, storetest.NewFile(t))
 	fences, err := sqlfence.New(db, sqlfence.SQLite)
 	require.NoError(t, err)
 	require.NoError(t, fences.Migrate(ctx))

@@ -223,9 +223,7 @@ func newSite(t *testing.T, database *sqltest.Server, name, language string) *sit
 
 	db, err := url.Parse(database.NewDatabase(t))
 	require.NoError(t, err)
-	s.db, _, err = storetest.OpenWithLongTimeouts(t.Context(), db.String())
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.db.Close() })
+	s.db = storetest.Database{URL: db.String(), BinarySettings: true}.Open(t)
 
 	server := redistest.Start(t)
 	s.redis = redis.NewClient(&redis.Options{Addr: server.Addr(), DB: 1, ReadTimeout: waitTimeout})

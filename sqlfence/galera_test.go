@@ -24,7 +24,7 @@ func TestGaleraFencesAcrossNodes(t *testing.T) {
 	for _, s := range sqltest.StartGalera(t, 2) {
 		// All nodes apply DDL in the same order, so the database exists after this statement.
 		require.NoError(t, s.Exec(t.Context(), "", "CREATE DATABASE IF NOT EXISTS t1"))
-		nodes = append(nodes, storetest.Database{Kind: sqlfence.MariaDB, URL: s.URL("t1"), LongTimeouts: true})
+		nodes = append(nodes, storetest.Database{Kind: sqlfence.MariaDB, URL: s.URL("t1")})
 	}
 
 	t.Run("first use", func(t *testing.T) { testConcurrentFirstUse(t, nodes) })

@@ -1,19 +1,25 @@
 package sqlfence_test
 
 import (
-	"fmt"
+	"encoding/json"
+	"log"
 	"os"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // TestMain lets the test binary double as a worker subprocess.
 func TestMain(m *testing.M) {
-	workers := map[string]func(url string) error{envCountURL: countingWorkerMain, envStopURL: stoppedWorkerMain}
+	workers := map[string]func(storetest.Database) error{envCountIn: countingWorkerMain, envStopIn: stoppedWorkerMain}
 	for name, run := range workers {
-		if url := os.Getenv(name); url != "" {
-			if err := run(url); err != nil {
-				fmt.Fprintln(os.Stderr, err)
-				os.Exit(1)
+		if encoded := os.Getenv(name); encoded != "" {
+			var database storetest.Database
+			if err := json.Unmarshal([]byte(encoded), &database); err != nil {
+				log.Fatal(err)
+			}
+			if err := run(database); err != nil {
+				log.Fatal(err)
 			}
 			os.Exit(0)
 		}
@@ -22,8 +28,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// These environment variables select a subprocess's main function. The value is the database URL.
+// These environment variables select a subprocess's main function. The value is a storetest.Database in JSON.
 const (
-	envCountURL = "STORE_TEST_COUNT_IN"
-	envStopURL  = "STORE_TEST_STOP_IN"
+	envCountIn = "STORE_TEST_COUNT_IN"
+	envStopIn  = "STORE_TEST_STOP_IN"
 )
+
+// workerEnv returns the environment of a subprocess that runs the main function which variable selects.
+func workerEnv(variable string, database storetest.Database) []string {
+	encoded, _ := json.Marshal(database) // it has only plain fields
+	return append(os.Environ(), variable+"="+string(encoded), "GORACE=atexit_sleep_ms=0")
+}

@@ -146,7 +146,7 @@ const claimsPerWorker = 25
 
 func TestNoLostUpdate(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
 		const workers = 6
 		db := newCounter(t, database)
 
@@ -178,7 +178,7 @@ func TestNoLostUpdate(t *testing.T) {
 // A second worker increments during the first one's pause. The lost update shows that TestNoLostUpdate can fail.
 func TestIncorrectStrategiesLoseUpdates(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		db := newCounter(t, database)
 		fences := database.NewFenceStore(t, db)
 		for name, strategy := range map[string]func(counterWorker, context.Context, *storetest.Holder) (int, error){
@@ -209,7 +209,7 @@ func TestIncorrectStrategiesLoseUpdates(t *testing.T) {
 // comparing tokens on write would accept the stale write.
 func TestStaleWorkerCannotWrite(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
 		const oldFence = 10
 		db, fences := database.CreateLedger(t)
 		for name, newFence := range map[string]lockkeeper.Fence{"higher": oldFence + 1, "same": oldFence, "lower": 3} {
@@ -229,14 +229,14 @@ func TestStaleWorkerCannotWrite(t *testing.T) {
 }
 
 // countingWorkerMain is the main function of a subprocess that increments the counter and prints how often it succeeded.
-func countingWorkerMain(url string) error {
+func countingWorkerMain(database storetest.Database) error {
 	ctx := context.Background()
-	db, dialect, err := storetest.OpenWithLongTimeouts(ctx, url)
+	db, err := database.NewPool(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = db.Close() }()
-	fences, err := sqlfence.New(db, dialect)
+	fences, err := sqlfence.New(db, database.Kind)
 	if err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func countingWorkerMain(url string) error {
 
 func TestNoLostUpdateAcrossProcesses(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		db := newCounter(t, database)
 
 		var total atomic.Int64
@@ -265,7 +265,7 @@ func TestNoLostUpdateAcrossProcesses(t *testing.T) {
 		for range 4 {
 			wg.Go(func() {
 				cmd := exec.Command(os.Args[0])
-				cmd.Env = append(os.Environ(), envCountURL+"="+database.URL, "GORACE=atexit_sleep_ms=0")
+				cmd.Env = workerEnv(envCountIn, database)
 				var stderr bytes.Buffer
 				cmd.Stderr = &stderr
 				out, err := cmd.Output()

@@ -28,15 +28,6 @@ var (
 	kindsAndVariants   = slices.Concat(storetest.Variants, storetest.Kinds)
 )
 
-// forDatabases runs a test on each of the named databases. No session timeout expires unless the test sets it.
-func forDatabases(t *testing.T, names []string, f func(*testing.T, storetest.Database)) {
-	t.Helper()
-	storetest.ForDatabases(t, names, func(t *testing.T, database storetest.Database) {
-		database.LongTimeouts = true
-		f(t, database)
-	})
-}
-
 // rounds returns how many times to repeat a race.
 func rounds(full int) int {
 	if testing.Short() {
@@ -70,7 +61,7 @@ func assertRows(t *testing.T, db *sql.DB, want string) {
 
 func TestClaimIsIdempotent(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		holder := storetest.NewHolder(10)
 
@@ -102,7 +93,7 @@ func TestClaimIsIdempotent(t *testing.T) {
 
 func TestNewerClaimFencesTheOlder(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		oldHolder, newHolder := storetest.NewHolder(10), storetest.NewHolder(11)
 		old := storetest.RequireClaim(t, fences, oldHolder)
@@ -152,7 +143,7 @@ func assertFenced(t *testing.T, err error, ours, theirs *storetest.Holder) {
 
 func TestRejectedClaimRaisesTokenOnlyIfLockIsHeld(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		const stored = 10
 		db, fences := database.CreateLedger(t)
 		for name, fence := range map[string]lockkeeper.Fence{"duplicate": stored, "lower": 7, "lowest": 1} {
@@ -184,7 +175,7 @@ func (h stuckHolder) RaiseFence(context.Context, lockkeeper.Fence) error { h.Rai
 
 func TestRejectedClaimGivesUpIfTokenStaysLow(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
 		const maxRaises = 3
 		_, fences := database.CreateLedger(t)
 		storetest.RequireClaim(t, fences, storetest.NewHolder(10))
@@ -203,7 +194,7 @@ func (ownerlessHolder) Owner() string { return "" }
 
 func TestInvalidArgumentsAreRejected(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
 		_, fences := database.CreateLedger(t)
 		for _, tt := range []struct {
 			name, resource string
@@ -237,7 +228,7 @@ func TestInvalidArgumentsAreRejected(t *testing.T) {
 
 func TestRaiseEpochExceedsSeenAndCurrentEpoch(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		_, fences := database.CreateLedger(t)
 		claim := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 
@@ -284,7 +275,7 @@ func TestPrintedMigrationMatchesMigrate(t *testing.T) {
 // PostgreSQL's IF NOT EXISTS fails if two processes create the same table concurrently.
 func TestConcurrentMigrationsSucceed(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 8 {
 			fences, err := sqlfence.New(database.Open(t), database.Kind)
@@ -308,7 +299,7 @@ func TestConcurrentMigrationsSucceed(t *testing.T) {
 // These names are equal in some collations.
 func TestSimilarNamesAreDistinctResources(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		_, fences := database.CreateLedger(t)
 		for i, name := range []string{"r", "R", "r ", " r", "ŕ", "r\t", "ß", "ss", strings.Repeat("ü", 127)} {
 			holder := storetest.NewHolder(lockkeeper.Fence(100 - i)) // too low if the name matches an earlier one
@@ -326,7 +317,7 @@ func TestSimilarNamesAreDistinctResources(t *testing.T) {
 
 func TestClaimedAtIsCurrentTimeInUTC(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
 		_, fences := database.CreateLedger(t)
 		before := time.Now().Truncate(time.Second)
 
@@ -343,7 +334,7 @@ func TestClaimedAtIsCurrentTimeInUTC(t *testing.T) {
 
 func TestMissingTableErrorSuggestsMigration(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		fences, err := sqlfence.New(database.Open(t), database.Kind)
 		require.NoError(t, err)
 
@@ -359,7 +350,7 @@ func TestMissingTableErrorSuggestsMigration(t *testing.T) {
 
 func TestWriteRollsBack(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		claim := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 		errCallback := errors.New("boom")
@@ -394,7 +385,7 @@ func TestWriteRollsBack(t *testing.T) {
 
 // A claim waits for a transaction that has passed its check, and that transaction's rows are kept.
 func TestClaimWaitsForTheWriter(t *testing.T) {
-	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		old := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
@@ -425,7 +416,7 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 // SQLite is excluded, because it allows only one writer at a time.
 func TestWritesOfOneClaimDoNotBlockEachOther(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		claim := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 
@@ -445,7 +436,7 @@ func TestWritesOfOneClaimDoNotBlockEachOther(t *testing.T) {
 
 // A check that overlaps a newer claim's transaction must wait for it, and then see whether it committed.
 func TestCheckWaitsForConcurrentClaim(t *testing.T) {
-	forDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		for _, tt := range []struct {
 			name       string
@@ -492,7 +483,7 @@ func TestCheckWaitsForConcurrentClaim(t *testing.T) {
 // Where writers run concurrently, a claim can succeed during a write transaction, whose check then fails.
 func TestClaimFencesWriteInProgress(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, serversAndVariants, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		old := storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 
@@ -512,7 +503,7 @@ func TestClaimFencesWriteInProgress(t *testing.T) {
 // The claims race to insert the row of a new resource, so it may appear between a claim's two reads. InnoDB would
 // deadlock if the claim's own transaction inserted the row first.
 func TestHighestTokenWinsConcurrentClaims(t *testing.T) {
-	forDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, kindsAndVariants, func(t *testing.T, database storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 12 {
 			stores = append(stores, database.NewFenceStore(t, database.Open(t)))
@@ -592,7 +583,7 @@ func TestSQLiteTableRejectsWrongTypes(t *testing.T) {
 
 func TestClaimsOfEachKindOfLock(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, sqliteOnly, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		ctx := t.Context()
 		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: time.Hour})

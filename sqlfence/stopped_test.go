@@ -12,10 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -30,15 +28,15 @@ const (
 
 // stoppedWorkerMain is the main function of that subprocess. It claims, writes, and waits for a line of input before
 // it commits. It prints the transaction's error.
-func stoppedWorkerMain(url string) error {
+func stoppedWorkerMain(database storetest.Database) error {
 	ctx := context.Background()
-	db, kind, err := storetest.OpenWithLongTimeouts(ctx, url)
+	db, err := database.NewPool(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = db.Close() }()
 
-	fences, err := sqlfence.New(db, kind)
+	fences, err := sqlfence.New(db, database.Kind)
 	if err != nil {
 		return err
 	}
@@ -64,7 +62,7 @@ func stoppedWorkerMain(url string) error {
 				sqlfence.Postgres: "SET idle_in_transaction_session_timeout = '1s'",
 				sqlfence.MariaDB:  "SET idle_transaction_timeout = 1",
 				sqlfence.MySQL:    "SET wait_timeout = 1",
-			}[kind]); err != nil {
+			}[database.Kind]); err != nil {
 				return err
 			}
 		}
@@ -97,7 +95,7 @@ type stoppedWorker struct {
 func startStoppedWorker(t *testing.T, database storetest.Database, env ...string) *stoppedWorker {
 	t.Helper()
 	w := &stoppedWorker{cmd: exec.Command(os.Args[0])}
-	w.cmd.Env = append(append(os.Environ(), envStopURL+"="+database.URL, "GORACE=atexit_sleep_ms=0"), env...)
+	w.cmd.Env = append(workerEnv(envStopIn, database), env...)
 	w.cmd.Stderr = os.Stderr
 	stdin, err := w.cmd.StdinPipe()
 	require.NoError(t, err)
@@ -142,7 +140,7 @@ func incrementCounter(ctx context.Context, claim *sqlfence.Claim) error {
 // The stopped worker holds row locks until the database terminates its session. Then the next worker can write.
 func TestIdleTimeoutEvictsStoppedWorker(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, servers, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, servers, func(t *testing.T, database storetest.Database) {
 		for name, checked := range map[string]string{"before its check": "", "after its check": "1"} {
 			t.Run(name, func(t *testing.T) {
 				db := newCounter(t, database)
@@ -163,20 +161,19 @@ func TestIdleTimeoutEvictsStoppedWorker(t *testing.T) {
 // storeWithShortLockTimeout returns a store that waits one second for a lock.
 func storeWithShortLockTimeout(t *testing.T, database storetest.Database) *sqlfence.Store {
 	t.Helper()
-	d, err := store.Parse(database.URL)
-	require.NoError(t, err)
-	db, kind, err := d.WithLimits(time.Hour, time.Second).Open(t.Context())
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = db.Close() })
+	database.Options = "lock_timeout=1s"
+	if database.IsMySQL() {
+		database.Options = "innodb_lock_wait_timeout=1"
+	}
 
-	fences, err := sqlfence.New(db, kind)
+	fences, err := sqlfence.New(database.Open(t), database.Kind)
 	require.NoError(t, err)
 	return fences
 }
 
 func TestStoppedWorkerBlocksWritesWithoutIdleTimeout(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, servers, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, servers, func(t *testing.T, database storetest.Database) {
 		db := newCounter(t, database)
 		old := startStoppedWorker(t, database)
 		fences := storeWithShortLockTimeout(t, database)
@@ -199,7 +196,7 @@ func TestStoppedWorkerBlocksWritesWithoutIdleTimeout(t *testing.T) {
 
 func TestClaimRetriesAfterLockTimeout(t *testing.T) {
 	t.Parallel()
-	forDatabases(t, servers, func(t *testing.T, database storetest.Database) {
+	storetest.ForDatabases(t, servers, func(t *testing.T, database storetest.Database) {
 		db, fences := database.CreateLedger(t)
 		storetest.RequireClaim(t, fences, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)

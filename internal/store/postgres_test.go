@@ -21,7 +21,7 @@ func TestPostgresHonorsLibpqVariables(t *testing.T) {
 		t.Setenv("PGCHANNELBINDING", "prefer")
 
 		const query = "SELECT current_setting('search_path') || ' ' || current_setting('timezone')"
-		assert.Equal(t, storetest.QueryValue[string](t, database.Open(t), query), "elsewhere Asia/Tokyo")
+		assert.Equal(t, storetest.QueryValue[string](t, requireOpen(t, database), query), "elsewhere Asia/Tokyo")
 	})
 
 	// The server has neither TLS nor GSSAPI, so it meets none of these requirements.
@@ -47,7 +47,7 @@ func TestPostgresHonorsLibpqVariables(t *testing.T) {
 
 		const statement = "SELECT current_query() WHERE $1::text <> ''"
 		var got string
-		err = database.Open(t).QueryRowContext(t.Context(), statement, "value").Scan(&got)
+		err = requireOpen(t, database).QueryRowContext(t.Context(), statement, "value").Scan(&got)
 
 		assert.NoError(t, err)
 		assert.Equal(t, got, statement)

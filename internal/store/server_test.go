@@ -134,7 +134,7 @@ func TestEverySessionHasItsSettings(t *testing.T) {
 		"MariaDB": mariadb, "MySQL": mysql, "PostgreSQL": postgres, "PostgreSQL behind a pooler": pooler,
 	} {
 		t.Run(name, func(t *testing.T) {
-			db := storetest.NewDatabase(t, name).Open(t)
+			db := requireOpen(t, storetest.NewDatabase(t, name))
 			assert.Equal(t, db.Stats().MaxOpenConnections, poolSize)
 
 			for range poolSize {
@@ -161,7 +161,7 @@ func TestOpenDetectsDialectRegardlessOfScheme(t *testing.T) {
 	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
 		for _, scheme := range []string{"mysql", "mariadb"} {
 			database.URL = editURL(t, database.URL, func(u *url.URL) { u.Scheme = scheme })
-			database.Open(t) // checks the kind
+			requireOpen(t, database) // checks the kind
 		}
 	})
 }
@@ -381,7 +381,7 @@ func TestPoolSurvivesServerPauseAndCrash(t *testing.T) {
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB, sqltest.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
-			db, _, err := storetest.OpenWithLongTimeouts(t.Context(), server.NewDatabase(t))
+			db, _, err := requireParse(t, server.NewDatabase(t)).WithLimits(time.Hour, time.Hour).Open(t.Context())
 			require.NoError(t, err)
 			defer func() { _ = db.Close() }()
 

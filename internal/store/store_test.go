@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 func requireParse(t *testing.T, url string) store.Database {
@@ -20,6 +22,21 @@ func requireParse(t *testing.T, url string) store.Database {
 	parsed, err := store.Parse(url)
 	require.NoError(t, err, url)
 	return parsed
+}
+
+// requireOpen opens a database as the binary does, and checks the dialect that it detects.
+func requireOpen(t *testing.T, database storetest.Database) *sql.DB {
+	t.Helper()
+	db, kind, err := store.Open(t.Context(), database.URL)
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, db.Close()) })
+	require.Equal(t, kind, database.Kind)
+	return db
+}
+
+func requireOpenFile(t *testing.T, path string) *sql.DB {
+	t.Helper()
+	return requireOpen(t, storetest.Database{Kind: sqlfence.SQLite, URL: "sqlite:" + path})
 }
 
 // openError returns the error from opening a URL. It closes the database if there is none.
@@ -75,7 +92,7 @@ func TestParseRejectsUnknownAndInvalidFileURLs(t *testing.T) {
 }
 
 func TestEverySQLiteConnectionHasItsPragmas(t *testing.T) {
-	db := storetest.OpenFile(t, storetest.NewFile(t))
+	db := requireOpenFile(t, storetest.NewFile(t))
 	for range 4 {
 		conn, err := db.Conn(t.Context())
 		require.NoError(t, err)
@@ -98,7 +115,7 @@ func TestEverySQLiteConnectionHasItsPragmas(t *testing.T) {
 // Otherwise, two transactions that read before they write would fail.
 func TestSQLiteTransactionAcquiresWriteLockAtBegin(t *testing.T) {
 	path := storetest.NewFile(t)
-	a, b := storetest.OpenFile(t, path), storetest.OpenFile(t, path)
+	a, b := requireOpenFile(t, path), requireOpenFile(t, path)
 	storetest.Exec(t, a, "CREATE TABLE t (n INTEGER) STRICT")
 	storetest.Exec(t, b, "PRAGMA busy_timeout(1)") // on one connection
 	b.SetMaxOpenConns(1)
@@ -114,7 +131,7 @@ func TestSQLiteTransactionAcquiresWriteLockAtBegin(t *testing.T) {
 func TestOpenNamesWithSpecialCharacters(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"a b.db", "50%25.db", "a#b.db", "a&_txlock=deferred.db", "ü.db", "plain"} {
-		db := storetest.OpenFile(t, filepath.Join(dir, name))
+		db := requireOpenFile(t, filepath.Join(dir, name))
 		storetest.Exec(t, db, "CREATE TABLE t (n INTEGER) STRICT")
 		_, err := os.Stat(filepath.Join(dir, name))
 		assert.NoError(t, err, "the file must have exactly this name")

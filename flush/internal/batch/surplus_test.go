@@ -184,7 +184,7 @@ func TestDeletesOfEntriesWaitForLockedTable(t *testing.T) {
 	t.Parallel()
 	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
 		env.Do("SADD", "banned", "a", "b")
-		env.StartWorkerWithShortLockTimeout()
+		env.StartWorker("a", env.Sink, nil)
 		env.WaitForRows(flushtest.SelectBanned, "a;b")
 
 		migration := env.HoldLocks("LOCK TABLE banned")

@@ -27,8 +27,8 @@ func TestDefaultsReadTheLocalClock(t *testing.T) {
 		t.Run(kind.String(), func(t *testing.T) {
 			testcost.Long(t, "the tests that need a server of their own")
 			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
-			for _, isPlain := range []bool{false, true} {
-				readsLocalClock(openApp(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain}))
+			for _, binarySettings := range []bool{false, true} {
+				readsLocalClock(openApp(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t), BinarySettings: binarySettings}))
 			}
 		})
 	}

@@ -34,7 +34,6 @@ type liveDB struct {
 }
 
 func openLive(t *testing.T, database storetest.Database) *liveDB {
-	database.LongTimeouts = true
 	db, err := dialect.New(database.Kind)
 	require.NoError(t, err)
 	return &liveDB{db, t, database, database.Open(t)}
@@ -45,7 +44,7 @@ func liveDatabases() []string {
 	if testing.Short() {
 		return storetest.Kinds
 	}
-	variants := []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}
+	variants := []string{"PostgreSQL behind a pooler", "MariaDB with the binary's settings", "MySQL with the binary's settings"}
 	return slices.Concat(storetest.Kinds, variants)
 }
 

@@ -104,7 +104,8 @@ func (db *countedDB) assertRoundTrips(what string, want roundTrips, f func(tx *s
 	assert.Equal(db.t, fewest, byKind[db.database.Kind], what)
 }
 
-var tripServers = []string{"PostgreSQL", "MariaDB", "MySQL"}
+// The counts for MariaDB and MySQL depend on interpolateParams, which the binary sets.
+var tripServers = []string{"PostgreSQL", "MariaDB with the binary's settings", "MySQL with the binary's settings"}
 
 const backlog = 5000
 
@@ -198,7 +199,6 @@ func TestBacklogTakesFewRoundTrips(t *testing.T) {
 // and one for the rest.
 func TestPreparedInsertsAreShorter(t *testing.T) {
 	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
-		database.Plain = true
 		db := openCounted(t, database)
 		db.exec("CREATE TABLE q (id BIGINT, a TEXT)")
 		queue := table(t, "q", 0, 0, "id int64", "a text")
@@ -296,7 +296,7 @@ func TestLongStatementsFitSmallPackets(t *testing.T) {
 
 // With many keys, the optimizer prefers a full table scan, which would wait for rows that others have locked.
 func TestLongStatementsLockOnlyTheirRows(t *testing.T) {
-	servers := []string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}
+	servers := []string{"MariaDB", "MySQL"}
 	storetest.ForDatabases(t, servers, func(t *testing.T, database storetest.Database) {
 		db := openLive(t, database)
 		db.fillBacklog()

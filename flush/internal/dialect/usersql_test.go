@@ -126,6 +126,9 @@ func (db *liveDB) isOneOf(set dialectSet) bool {
 func TestParametersBehaveLikeLiterals(t *testing.T) {
 	forEachLiveDB(t, func(t *testing.T, db *liveDB) {
 		read := "SELECT v FROM t"
+		if db.isOneOf(onMySQL) {
+			read = "SELECT concat(v) FROM t" // parseTime would reformat a time
+		}
 		if db.isOneOf(onPostgres) {
 			db.exec("CREATE TYPE mood AS ENUM ('ok')", "CREATE DOMAIN needed AS text NOT NULL")
 			read = "SELECT v::text FROM t"
@@ -211,7 +214,7 @@ func TestStatementsRunRowByRowInOrder(t *testing.T) {
 
 		const insert = "INSERT INTO u (n, s) VALUES (:n, :s)"
 		bad := []any{nil, "long"}
-		if !testing.Short() && db.database.Kind == sqlfence.MariaDB && !db.database.Plain {
+		if !testing.Short() && db.database.Kind == sqlfence.MariaDB && db.database.BinarySettings {
 			bad = append(bad, strings.Repeat("x", 17<<20)) // beyond max_allowed_packet
 		}
 		for _, s := range bad {
@@ -354,8 +357,8 @@ func TestClockIsLocalAndTimesStayInUTC(t *testing.T) {
 		t.Run(kind.String(), func(t *testing.T) {
 			testcost.Long(t, "the tests that need a server of their own")
 			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
-			for _, isPlain := range []bool{false, true} {
-				db := openLive(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain})
+			for _, binarySettings := range []bool{false, true} {
+				db := openLive(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t), BinarySettings: binarySettings})
 				db.exec("CREATE TABLE t (plain DATETIME(6), zoned TIMESTAMP(6) NULL, clock DATETIME)")
 
 				db.requireNoError(db.runStatements(rows, "INSERT INTO t (plain, clock) VALUES (:at, NOW())", "UPDATE t SET zoned = :at"))

@@ -34,7 +34,6 @@ type app struct {
 const appVersion = 7
 
 func openApp(t *testing.T, database storetest.Database) *app {
-	database.LongTimeouts = true
 	db, err := dialect.New(database.Kind)
 	require.NoError(t, err)
 	pool := database.Open(t)
@@ -585,7 +584,7 @@ func needsMinimalPrivileges(a *app) {
 	user := "u" + u.Path[1:]
 	u.User = url.UserPassword(user, "pw")
 	a.exec("CREATE USER "+user+a.choose("", " PASSWORD 'pw'", " IDENTIFIED BY 'pw'"), "GRANT SELECT ON t TO "+user)
-	a.pool = storetest.Database{Kind: a.Kind, URL: u.String(), Plain: a.Plain, LongTimeouts: true}.Open(a.t)
+	a.pool = storetest.Database{Kind: a.Kind, URL: u.String(), BinarySettings: a.BinarySettings}.Open(a.t)
 	assertNeeds := func(write dialect.Write, privilege string) {
 		a.t.Helper()
 		a.mapTable(write, 1, "k int64", "n int64 add")

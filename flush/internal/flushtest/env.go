@@ -54,7 +54,6 @@ func NewEnvOn(t *testing.T, database storetest.Database, rdb redis.UniversalClie
 		mappings = []flush.Mapping{Players()}
 	}
 
-	database.LongTimeouts = true
 	env := &Env{T: t, Redis: rdb, Conn: NoDeadlineConn{goredisconn.New(rdb)}, Database: database, File: strings.TrimPrefix(database.URL, "sqlite:"), Fence: new(atomic.Int64)}
 	env.DB = env.Database.Open(t)
 	env.Config = flush.Config{Job: JobName, Mappings: mappings}

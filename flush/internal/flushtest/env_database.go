@@ -50,7 +50,7 @@ func (env *Env) CreateVisits() (query string) {
 	}
 
 	env.Exec("CREATE TABLE visit (id bigint PRIMARY KEY, wall datetime, moment timestamp NULL, made datetime(6))")
-	return "SELECT CAST(wall AS char), CAST(moment AS char) FROM visit ORDER BY id"
+	return "SELECT CAST(wall AS char), CAST(CONVERT_TZ(moment, @@time_zone, '+00:00') AS char) FROM visit ORDER BY id"
 }
 
 // HoldLocks begins a transaction of the application, which keeps the locks of a statement until the test commits it.
@@ -138,6 +138,9 @@ func formatValue(v any, typ string) string {
 	case time.Time:
 		if typ == "DATE" {
 			return v.Format(time.DateOnly)
+		}
+		if typ == "DATETIME" && v.Location() == time.Local { // loc=Local gave the stored time a zone
+			return v.Format("2006-01-02T15:04:05.999999999Z")
 		}
 		return v.UTC().Format(time.RFC3339Nano)
 	}

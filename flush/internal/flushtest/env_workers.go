@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -42,17 +41,6 @@ func (env *Env) StartWorker(name string, sink flush.Sink, change func(*flush.Con
 	go func() { wk.ended <- engine.Run(ctx, wk.Locks) }()
 	env.T.Cleanup(wk.Stop)
 	return wk
-}
-
-// StartWorkerWithShortLockTimeout starts a worker with its own connection pool and the short lock timeout that the
-// binary uses on MySQL.
-func (env *Env) StartWorkerWithShortLockTimeout() *Worker {
-	d, err := store.Parse(env.Database.URL)
-	env.RequireNoError(err)
-	db, _, err := d.WithLimits(time.Hour, time.Second).Open(env.T.Context())
-	env.RequireNoError(err)
-	env.T.Cleanup(func() { _ = db.Close() }) // the worker has stopped by then
-	return env.StartWorker("a", env.NewSink(db), nil)
 }
 
 // NewLocks returns a lock client whose leases outlast the test, unless Env.TTL is set.

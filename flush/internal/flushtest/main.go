@@ -3,6 +3,7 @@ package flushtest
 import (
 	"runtime/debug"
 	"testing"
+	"time"
 	_ "time/tzdata" // the host may have no zones
 
 	"github.com/redis/go-redis/v9/logging"
@@ -12,6 +13,9 @@ import (
 func Main(m *testing.M) {
 	logging.Disable()       // go-redis logs to standard error when a test stops its server
 	debug.SetGCPercent(400) // the tests allocate heavily
+
+	// In UTC, which CI hosts use, code that confuses local time with UTC would pass.
+	time.Local = time.FixedZone("UTC+5:45", (5*60+45)*60)
 	m.Run()
 }
 

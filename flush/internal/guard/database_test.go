@@ -201,7 +201,9 @@ func TestReplacedDatabaseFileLosesNoChange(t *testing.T) {
 	}
 	for name, want := range map[string]error{"deleted": store.ErrMissing, "replaced": store.ErrReplaced} {
 		t.Run(name, func(t *testing.T) {
-			env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+			file := storetest.NewDatabase(t, "SQLite")
+			file.BinarySettings = true // only the binary guards its file
+			env := flushtest.NewEnvOn(t, file, flushtest.StartMiniredis(t))
 			database, err := store.Parse("sqlite:" + env.File)
 			require.NoError(t, err)
 			guard := database.Guard(env.DB)

@@ -268,7 +268,7 @@ func TestSecondJobPausesIfItSharesChangedSet(t *testing.T) {
 	first := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
 	second := first.WithMappings(flushtest.ListedUsers()[1]).WithJobName("bios")
 	first = first.WithMappings(flushtest.ListedUsers()[0])
-	first.StartWorkerWithShortLockTimeout()
+	first.StartWorker("a", first.Sink, nil)
 	first.Do("HSET", "user:1", "name", "Ann")
 	first.Do("SADD", "user:dirty", "1")
 	first.WaitForRows(flushtest.SelectUsers, "1 Ann")

@@ -23,14 +23,12 @@ func TestOversizedValueParksOnlyItsKey(t *testing.T) {
 			{Name: "price", Type: flush.Decimal(10, 2)}, {Name: "city", Type: flush.Text},
 		},
 	}
-	servers := append([]string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, flushtest.DatabaseServers...)
+	servers := append([]string{"MariaDB with the binary's settings", "MySQL with the binary's settings"}, flushtest.DatabaseServers...)
 	storetest.ForDatabases(t, servers, func(t *testing.T, database storetest.Database) {
 		text, city := "VARCHAR(5)", "VARCHAR(5)"
 		if database.IsMySQL() {
 			text, city = text+" CHARACTER SET utf8mb3", city+" CHARACTER SET latin1"
-		}
-		if database.Plain {
-			database.URL += "%3Fsql_mode=''"
+			database.Options = "sql_mode=''"
 		}
 		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), m)
 		storetest.Exec(t, env.DB, "CREATE TABLE narrow (id BIGINT PRIMARY KEY, name "+text+", level SMALLINT, "+

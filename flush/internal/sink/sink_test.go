@@ -40,9 +40,7 @@ func serverInAnotherLanguage(t *testing.T, database storetest.Database) {
 	storetest.Exec(t, admin, "CREATE USER worker IDENTIFIED BY 'pw'")
 	storetest.Exec(t, admin, "GRANT ALL ON "+u.Path[1:]+".* TO worker")
 	u.User = url.UserPassword("worker", "pw")
-	db, _, err := store.Open(t.Context(), u.String())
-	require.NoError(t, err)
-	defer func() { _ = db.Close() }()
+	db := storetest.Database{Kind: database.Kind, URL: u.String()}.Open(t)
 	sink, err := flush.NewSQL(db, database.Kind, []flush.Mapping{flushtest.Players()})
 	require.NoError(t, err)
 
@@ -106,7 +104,6 @@ func TestPostgresErrorsNameTheirCause(t *testing.T) {
 func forEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 	t.Helper()
 	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
-		database.LongTimeouts = true
 		db := database.Open(t)
 		tables, err := dialect.New(database.Kind)
 		require.NoError(t, err)

@@ -289,12 +289,16 @@ func TestExistingColumns(t *testing.T) {
 	t.Parallel()
 	columns := map[string][]oldColumn{
 		"PostgreSQL": oldPostgres, "PostgreSQL behind a pooler": oldPostgres, "MariaDB": oldMariaDB,
-		"MySQL": oldMySQL, "SQLite": oldSQLite,
+		"MariaDB with the binary's settings": oldMariaDB, "MySQL": oldMySQL, "SQLite": oldSQLite,
 	}
-	servers := append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...)
+	servers := append([]string{"PostgreSQL behind a pooler", "MariaDB with the binary's settings"}, storetest.Kinds...)
 	storetest.ForDatabases(t, servers, func(t *testing.T, database storetest.Database) {
 		_, name, _ := strings.Cut(t.Name(), "/")
-		db := database.Open(t)
+		asText := database
+		if database.IsMySQL() {
+			asText.Options = "parseTime=false" // read times in the server's format
+		}
+		db := asText.Open(t)
 		if strings.HasPrefix(name, "PostgreSQL") {
 			for statement := range strings.SplitSeq(oldTypes, ";") {
 				storetest.Exec(t, db, statement)

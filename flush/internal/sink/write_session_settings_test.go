@@ -29,7 +29,7 @@ func TestPostgresDefaults(t *testing.T) {
 	server := sqltest.Shared(t, sqltest.Postgres)
 	u, _ := url.Parse(server.NewDatabase(t))
 	name := u.Path[1:] + "_latin"
-	admin := flushtest.OpenWithoutSettings(t, "pgx", u.String())
+	admin := storetest.Database{Kind: sqlfence.Postgres, URL: u.String()}.Open(t)
 	storetest.Exec(t, admin, "CREATE DATABASE "+name+" ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0")
 	for _, setting := range []string{
 		"TimeZone = 'Asia/Tokyo'", "DateStyle = German", "IntervalStyle = sql_standard",
@@ -47,15 +47,15 @@ func TestPostgresDefaults(t *testing.T) {
 	}...)
 
 	for how, db := range map[string]*sql.DB{
-		"direct": database.Open(t),
-		"pooler": storetest.Database{Kind: database.Kind, URL: database.URL + "&pooler=true"}.Open(t),
-		"own":    flushtest.OpenWithoutSettings(t, "pgx", database.URL),
+		"plain":  database.Open(t),
+		"binary": storetest.Database{Kind: database.Kind, URL: database.URL, BinarySettings: true}.Open(t),
+		"pooler": storetest.Database{Kind: database.Kind, URL: database.URL + "&pooler=true", BinarySettings: true}.Open(t),
 	} {
 		t.Run(how, func(t *testing.T) {
 			env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
 			env.AcceptEmpty() // another Redis may have flushed into this database
 			env.Sink = env.NewSink(db)
-			env.DB = flushtest.OpenWithoutSettings(t, "pgx", database.URL+"&client_encoding=UTF8")
+			env.DB = flushtest.OpenDSN(t, "pgx", database.URL+"&client_encoding=UTF8")
 			env.Exec("DROP TABLE IF EXISTS old", oldTable("id text PRIMARY KEY, größe text, "+
 				"at timestamptz, day timestamptz, span interval, f float8, raw bytea, absent text"))
 
@@ -89,7 +89,7 @@ func TestMySQLDefaults(t *testing.T) {
 			t.Run(options, func(t *testing.T) {
 				env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
 				env.AcceptEmpty() // another Redis may have flushed into this database
-				env.Sink = env.NewSink(flushtest.OpenWithoutSettings(t, "mysql", source+options))
+				env.Sink = env.NewSink(flushtest.OpenDSN(t, "mysql", source+options))
 				env.Exec("DROP TABLE IF EXISTS old", oldTable("id CHAR(5) CHARACTER SET latin1 PRIMARY KEY, "+
 					"v TEXT CHARACTER SET utf8mb4, at TIMESTAMP NULL, n INT AUTO_INCREMENT, KEY (n)"))
 
@@ -108,19 +108,19 @@ func TestMySQLDefaults(t *testing.T) {
 
 		env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
 		env.AcceptEmpty() // another Redis may have flushed into this database
-		env.Sink = env.NewSink(flushtest.OpenWithoutSettings(t, "mysql", source+"charset=latin1"))
+		env.Sink = env.NewSink(flushtest.OpenDSN(t, "mysql", source+"charset=latin1"))
 		env.SetMarked("a:b", "v", "ü")
 		_, err := env.NewSession().Pass(t.Context())
 		assert.ErrorContains(t, err, "charset=utf8mb4", "latin1")
 	})
 }
 
-// MariaDB runs init_connect after the handshake, for users who aren't administrators.
+// MariaDB runs init_connect after the handshake, for users who aren't administrators. The binary overrides it.
 func TestInitConnect(t *testing.T) {
 	testcost.Long(t, "the tests that need a database server of their own")
 	initConnect := "--init-connect=SET NAMES latin1, autocommit = 0, sql_select_limit = 1, sql_mode = 'EMPTY_STRING_IS_NULL'"
 	server := sqltest.Start(t, sqltest.MariaDB, sqltest.Args(initConnect))
-	database := storetest.Database{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t)}
+	database := storetest.Database{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t), BinarySettings: true}
 	mapping := flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)
 	env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), mapping)
 	env.Exec(oldTable("id BIGINT PRIMARY KEY, v TEXT CHARACTER SET utf8mb4"),

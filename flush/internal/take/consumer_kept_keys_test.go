@@ -77,7 +77,7 @@ func TestKeptKeysDoNotCountAsBacklog(t *testing.T) {
 	assertPlanTakes(env, 1)
 	assert.ErrorIs(t, engine.AwaitScans(t.Context()), flush.ErrScanFailed, "without a worker")
 
-	env.StartWorkerWithShortLockTimeout()
+	env.StartWorker("a", env.Sink, nil)
 	env.WaitForStatus("each mapping is scanned", func(s flush.Status) bool {
 		return len(s.Members) == 1 && len(s.Members[0].Scans) == 3
 	})
@@ -273,7 +273,7 @@ func TestKeptKeysAreConsumedOnCluster(t *testing.T) {
 	counters.Changed = "viewed"
 	env := flushtest.NewEnv(t, flushtest.StartCluster(t).Client, logStream(""), counters).CreatePosts()
 	env.Config.Interval = 10 * time.Millisecond
-	env.StartWorkerWithShortLockTimeout()
+	env.StartWorker("a", env.Sink, nil)
 
 	for turn := 1; turn <= 3; turn++ {
 		addLines(env, strconv.Itoa(turn))

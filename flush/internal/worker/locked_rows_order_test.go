@@ -29,7 +29,7 @@ func TestRetryOfLockedRowRewritesNoOtherRow(t *testing.T) {
 			env.CreateCounts()
 			app := env.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
 			env.Do("EVAL", tt.fill, 0)
-			env.StartWorkerWithShortLockTimeout()
+			env.StartWorker("a", env.Sink, nil)
 			env.WaitForRows(flushtest.SelectCounts, "2499;0;2498")
 			env.WaitForStatus("the key waits", func(s flush.Status) bool { return s.Waiting == 1 })
 
@@ -66,7 +66,7 @@ func TestLaterChangesWaitForBlockedChangesTheyDependOn(t *testing.T) {
 		env.Do("XADD", "orders", "*", "order", 3, "account", 1, "code", 7) // needs the old code of order 1
 		env.Do("XADD", "orders", "*", "order", 4, "account", 1, "code", 4)
 
-		env.StartWorkerWithShortLockTimeout()
+		env.StartWorker("a", env.Sink, nil)
 		env.WaitForRows("SELECT id FROM orders ORDER BY id", "1;4")
 		env.WaitForStatus("the stream waits", func(s flush.Status) bool { return s.Waiting == 1 })
 
@@ -100,7 +100,7 @@ func TestRowThatIsNeverFreeIsWritten(t *testing.T) {
 				}
 
 				env.Do("HSET", "n", 2, 5)
-				env.StartWorkerWithShortLockTimeout()
+				env.StartWorker("a", env.Sink, nil)
 				env.WaitForStatus("the entry waits", func(s flush.Status) bool { return s.Busy > 0 })
 				env.RequireNoError(first.Commit())
 

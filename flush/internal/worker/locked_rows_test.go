@@ -26,12 +26,12 @@ func TestLockedRowDelaysOnlyItself(t *testing.T) {
 				env.CreateCounts()
 				appTx := env.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
 				env.Do("HSET", "n", 1, 5, 2, 5, 3, 5)
-				first := env.StartWorkerWithShortLockTimeout()
+				first := env.StartWorker("a", env.Sink, nil)
 				env.WaitForRows(flushtest.SelectCounts, "5;0;5")
 
 				first.Stop()
 				env.Do("HSET", "n", 1, 7, 2, 7, 3, 7)
-				env.StartWorkerWithShortLockTimeout()
+				env.StartWorker("a", env.Sink, nil)
 				env.WaitForRows(flushtest.SelectCounts, fmt.Sprintf("%d;0;%[1]d", tt.Want))
 				env.WaitForStatus("the row counts as a backlog", func(s flush.Status) bool {
 					return s.Busy+s.Dirty > 0 && s.Oldest > 0
@@ -87,7 +87,7 @@ func TestDeferredConstraintGetsTheWholeBatch(t *testing.T) {
 		const rotate = "for i = 0, 19 do redis.call('HSET', 'n', i, (i + ARGV[1]) % 20) end"
 
 		env.Do("EVAL", rotate, 0, 1)
-		env.StartWorkerWithShortLockTimeout()
+		env.StartWorker("a", env.Sink, nil)
 		env.WaitForRows("SELECT count(*) FROM counts WHERE n = (id + 1) % 20", "20")
 
 		appTx := env.HoldLocks("SELECT id FROM counts WHERE id = 7 FOR UPDATE")
@@ -176,7 +176,7 @@ func TestLockedSQLiteFileFailsThePass(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	dsn := "file:" + env.File + "?_txlock=immediate&_pragma=busy_timeout(10)"
-	env.Sink = env.NewSink(flushtest.OpenWithoutSettings(t, "sqlite", dsn))
+	env.Sink = env.NewSink(flushtest.OpenDSN(t, "sqlite", dsn))
 	s := env.NewSession()
 	appTx := env.HoldLocks("DELETE FROM player")
 	env.SetMarked("player:1", "points", "1")
@@ -195,7 +195,7 @@ func TestLockedTableDelaysOnlyItself(t *testing.T) {
 	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, env *flushtest.Env) {
 		env.CreateCounts()
 		env.Do("HSET", "n", 1, 1)
-		first := env.StartWorkerWithShortLockTimeout()
+		first := env.StartWorker("a", env.Sink, nil)
 		env.WaitForRows(flushtest.SelectCounts, "1;0;0")
 
 		conn, err := env.DB.Conn(t.Context())
@@ -217,7 +217,7 @@ func TestLockedTableDelaysOnlyItself(t *testing.T) {
 		}
 
 		first.Stop()
-		env.StartWorkerWithShortLockTimeout()
+		env.StartWorker("a", env.Sink, nil)
 		env.SetMarked("player:1", "points", "2")
 		env.WaitForRows(flushtest.SelectPlayers, "1 - 2")
 
@@ -264,7 +264,7 @@ func TestMariaDBWithoutSkipLocked(t *testing.T) {
 	t.Parallel()
 	args := sqltest.Args("--version=10.5.9-MariaDB", "--general-log", "--log-output=TABLE")
 	server := sqltest.Start(t, sqltest.MariaDB, args)
-	database := storetest.Database{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t), Plain: true}
+	database := storetest.Database{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t)}
 	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), flushtest.CounterCases()["copied"].Mapping)
 	env.CreateCounts()
 	appTx, err := env.DB.BeginTx(t.Context(), nil)

@@ -13,7 +13,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -301,7 +300,7 @@ func BenchmarkFlush(b *testing.B) {
 			rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(b).Addr(), ContextTimeoutEnabled: true})
 			defer func() { _ = rdb.Close() }()
 			conn := goredisconn.New(rdb)
-			db, _, err := store.Open(b.Context(), "sqlite:"+b.TempDir()+"/bench.db")
+			db, err := storetest.Database{Kind: sqlfence.SQLite, URL: "sqlite:" + b.TempDir() + "/bench.db"}.NewPool(b.Context())
 			require.NoError(b, err)
 			defer func() { _ = db.Close() }()
 			mappings := []flush.Mapping{flushtest.Players()}

@@ -171,7 +171,7 @@ func TestBatchIsRewrittenAfterDisconnectAtCommit(t *testing.T) {
 	t.Parallel()
 	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, env *flushtest.Env) {
 		proxy, proxyURL := newCommitProxy(t, env.Database.URL)
-		env.Sink = env.NewSink(storetest.Database{Kind: env.Database.Kind, URL: proxyURL, LongTimeouts: true}.Open(t))
+		env.Sink = env.NewSink(storetest.Database{Kind: env.Database.Kind, URL: proxyURL}.Open(t))
 		s := env.NewSession()
 		env.SetMarked("player:1", "points", "9")
 		env.RunPassWith(s)

@@ -79,7 +79,7 @@ var importRules = []importRule{
 	{from: "lockkeepertest", to: ". internal flush schedule sqlfence"},
 	{from: "sqlfence", to: ". internal/flushstate internal/sqltx"},
 	{from: flushtest, to: `
-		. flush sqlfence adapters/goredisconn internal/redis/script internal/test/redistest internal/store
+		. flush sqlfence adapters/goredisconn internal/redis/script internal/test/redistest
 		internal/test/storetest internal/test/assert internal/test/require`},
 	{from: "flush/internal/lists"},
 	{from: "flush/internal/value"},

@@ -1,3 +1,3 @@
-// Package storetest provides databases for tests: SQLite, PostgreSQL, MariaDB and MySQL, opened with the
-// settings of the product.
+// Package storetest provides SQLite, PostgreSQL, MariaDB and MySQL databases for tests. It opens them as a Go service
+// does, with sql.Open and the server's default session settings.
 package storetest

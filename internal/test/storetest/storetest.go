@@ -26,7 +26,7 @@ func NewFile(t *testing.T) string {
 	return filepath.Join(t.TempDir(), "test.db")
 }
 
-// OpenFile opens a file of SQLite with the settings of the product.
+// OpenFile opens a SQLite file.
 func OpenFile(t *testing.T, path string) *sql.DB {
 	t.Helper()
 	return Database{Kind: sqlfence.SQLite, URL: "sqlite:" + path}.Open(t)
@@ -34,16 +34,21 @@ func OpenFile(t *testing.T, path string) *sql.DB {
 
 // A Database describes a database that belongs to one test.
 type Database struct {
-	Kind         sqlfence.Dialect
-	URL          string
-	Plain        bool // not opened by package store: without its settings
-	LongTimeouts bool // opened by OpenWithLongTimeouts
+	Kind sqlfence.Dialect
+	URL  string // in the binary's format
+
+	// Options holds more DSN parameters for a server's driver, such as "lock_timeout=1s".
+	Options string
+
+	// BinarySettings opens the database as the binary does, and ignores Options. The idle and lock timeouts are an hour,
+	// because a slow host can exceed the binary's.
+	BinarySettings bool
 }
 
 // Fencing tests run on all Kinds. Concurrency tests also run on Variants, which are alternative configurations.
 var (
 	Kinds    = []string{"SQLite", "PostgreSQL", "MariaDB", "MySQL"}
-	Variants = []string{"PostgreSQL behind a pooler", "PostgreSQL with REPEATABLE READ", "MariaDB with REPEATABLE READ"}
+	Variants = []string{"PostgreSQL behind a pooler", "PostgreSQL with REPEATABLE READ", "MariaDB with the binary's settings"}
 )
 
 // Installed returns those of Kinds that this host has, for a test that uses all of them at the same time.
@@ -81,10 +86,10 @@ func NewDatabase(t *testing.T, name string) Database {
 		u, _ := url.Parse(p.URL)
 		Exec(t, p.Open(t), "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_isolation = 'repeatable read'")
 		return p
-	case "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ":
+	case "MariaDB with the binary's settings", "MySQL with the binary's settings": // READ COMMITTED, no prepared statements
 		kind, _, _ := strings.Cut(name, " ")
 		p := NewDatabase(t, kind)
-		p.Plain = true
+		p.BinarySettings = true
 		return p
 	}
 
@@ -95,60 +100,60 @@ func NewDatabase(t *testing.T, name string) Database {
 // IsMySQL reports whether this is MySQL or MariaDB.
 func (d Database) IsMySQL() bool { return d.Kind == sqlfence.MySQL || d.Kind == sqlfence.MariaDB }
 
-// Open opens the database, each time with new connections.
+// Open returns a new pool, and closes it at the end of the test.
 func (d Database) Open(t *testing.T) *sql.DB {
 	t.Helper()
-	var db *sql.DB
-	var err error
-	kind := d.Kind
-	if d.Plain {
-		u, _ := url.Parse(d.URL)
-		db, err = sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s", u.User, u.Host, u.Path))
-	} else if d.LongTimeouts {
-		db, kind, err = OpenWithLongTimeouts(t.Context(), d.URL)
-	} else {
-		db, kind, err = store.Open(t.Context(), d.URL)
-	}
+	db, err := d.NewPool(t.Context())
 	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, db.Close()) })
 
-	if kind != d.Kind {
-		t.Fatalf("got dialect %s, want %s", kind, d.Kind)
-	}
-
-	t.Cleanup(func() {
-		assert.NoError(t, db.Close())
-	})
-
+	require.NoError(t, db.PingContext(t.Context()))
 	return db
 }
 
-// OpenWithLongTimeouts is like store.Open, with idle and lock timeouts of an hour. A slow host can exceed the default
-// of a few seconds.
-func OpenWithLongTimeouts(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
-	d, err := store.Parse(url)
-	if err != nil {
-		return nil, 0, err
-	}
+// sqliteOptions are those that sqlfence.SQLite asks for, with foreign keys. For a slow host, they also wait an hour for
+// a lock and skip disk syncs.
+const sqliteOptions = "_txlock=immediate&_pragma=busy_timeout(3600000)&_pragma=journal_mode(WAL)" +
+	"&_pragma=foreign_keys(1)&_pragma=synchronous(OFF)"
 
-	db, kind, err := d.WithLimits(time.Hour, time.Hour).Open(ctx)
-	if err != nil || kind != sqlfence.SQLite {
-		return db, kind, err
-	}
+// mysqlOptions are those that GORM recommends: https://gorm.io/docs/connecting_to_the_database.html#MySQL
+const mysqlOptions = "charset=utf8mb4&parseTime=True&loc=Local"
 
-	for range db.Stats().MaxOpenConnections { // each has its own settings
-		conn, err := db.Conn(ctx)
-		if err == nil {
-			defer conn.Close()
-
-			_, err = conn.ExecContext(ctx, "PRAGMA busy_timeout(3600000); PRAGMA synchronous(OFF)")
-		}
-
+// NewPool is like Open, for code that has no testing.T. The caller closes the pool.
+func (d Database) NewPool(ctx context.Context) (*sql.DB, error) {
+	if d.BinarySettings {
+		parsed, err := store.Parse(d.URL)
 		if err != nil {
-			return nil, 0, errors.Join(err, db.Close())
+			return nil, err
 		}
+
+		db, _, err := parsed.WithLimits(time.Hour, time.Hour).Open(ctx)
+		return db, err
 	}
 
-	return db, kind, nil
+	switch d.Kind {
+	case sqlfence.SQLite:
+		return sql.Open("sqlite", strings.TrimPrefix(d.URL, "sqlite:")+"?"+sqliteOptions)
+	case sqlfence.Postgres:
+		dsn := strings.Replace(d.URL, "pooler=true", "default_query_exec_mode=exec", 1)
+		return sql.Open("pgx", d.withOptions(dsn))
+	}
+
+	u, err := url.Parse(d.URL)
+	if err != nil {
+		return nil, err
+	}
+
+	return sql.Open("mysql", d.withOptions(fmt.Sprintf("%s@tcp(%s)%s?%s", u.User, u.Host, u.Path, mysqlOptions)))
+}
+
+// withOptions appends Options to a DSN that already has a parameter.
+func (d Database) withOptions(dsn string) string {
+	if d.Options == "" {
+		return dsn
+	}
+
+	return dsn + "&" + d.Options
 }
 
 // NewFenceStore returns a fencing token store and creates its table.
