@@ -39,7 +39,7 @@ type LoadOptions struct {
 	// DryRun computes the result without writing to Redis or the database.
 	DryRun bool
 
-	// Progress, if non-nil, is called periodically.
+	// Progress, if non-nil, is called periodically. The load waits for it, and so do the suspended workers.
 	Progress func(Progress)
 }
 
@@ -134,9 +134,15 @@ func (o *LoadOptions) checkRoutes(routes route.Routes) error {
 //
 // Workers can stay running. They suspend writes until Load returns, or for 30 seconds after the loading process
 // dies.
+//
+// If s is nil, Load uses the engine's own sink.
 func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, error) {
 	if e.isObserver() {
 		return LoadResult{}, errObserver
+	}
+	s, err := e.sqlOrOwn(s)
+	if err != nil {
+		return LoadResult{}, err
 	}
 	routes, tableErr := e.job.Routes.Named(o.Table)
 	sinkErr := s.db.CheckRoutes(e.job.Routes)

@@ -103,7 +103,13 @@ type ColumnChange struct {
 // In addition to dirty keys, Plan examines keys with a fixed name, the keys of mappings that use Take or Follow,
 // and those of mappings that use Scan and aren't plain mirrors. It omits keys that the application added to a dirty
 // set in its own transaction, until a pass has assigned them versions.
+//
+// If s is nil, Plan uses the engine's own sink.
 func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error) {
+	s, err := e.sqlOrOwn(s)
+	if err != nil {
+		return nil, err
+	}
 	if o.Keys < 0 || o.Changes < 0 {
 		return nil, errors.New("flush: plan: Keys and Changes can't be negative")
 	}

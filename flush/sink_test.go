@@ -7,6 +7,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -68,6 +71,47 @@ func TestWrappingTermCanEditRows(t *testing.T) {
 			env.AssertRows(flushtest.SelectPlayers, tt.players)
 			env.AssertRows("SELECT entry FROM event ORDER BY entry", tt.events)
 			env.AssertDirtyAndParked(0, 0)
+		})
+	}
+}
+
+func TestNilSQLMeansTheEnginesOwnSink(t *testing.T) {
+	t.Parallel()
+	server := lockkeepertest.NewMemory()
+	locks, db, cfg := newViewsJob(t, server, "")
+	opened, err := flush.Open(t.Context(), locks, db, sqlfence.SQLite, cfg)
+	require.NoError(t, err)
+	sink, err := flush.NewSQL(db, sqlfence.SQLite, cfg.Mappings)
+	require.NoError(t, err)
+	embedding, err := flush.New(server, struct{ *flush.SQL }{sink}, cfg)
+	require.NoError(t, err)
+	custom, err := flush.New(server, struct{ flush.Sink }{sink}, cfg)
+	require.NoError(t, err)
+	observer, err := flush.NewObserver(server, "", cfg.Job)
+	require.NoError(t, err)
+
+	for name, tt := range map[string]struct {
+		engine  *flush.Engine
+		wantErr string
+	}{
+		"from Open":     {engine: opened},
+		"embedded sink": {engine: embedding},
+		"custom sink":   {engine: custom, wantErr: "pass a sink from NewSQL"},
+		"observer":      {engine: observer, wantErr: "an observer has no database"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, planErr := tt.engine.Plan(t.Context(), nil, flush.PlanOptions{})
+			_, verifyErr := tt.engine.Verify(t.Context(), nil, flush.VerifyOptions{})
+			_, emptiedErr := tt.engine.IsEmptied(t.Context(), nil)
+			_, loadErr := tt.engine.Load(t.Context(), nil, flush.LoadOptions{})
+
+			for method, err := range map[string]error{"Plan": planErr, "Verify": verifyErr, "IsEmptied": emptiedErr, "Load": loadErr} {
+				if tt.wantErr == "" {
+					assert.NoError(t, err, method)
+				} else {
+					assert.ErrorContains(t, err, tt.wantErr, method)
+				}
+			}
 		})
 	}
 }

@@ -317,6 +317,12 @@ func (e *Engine) IsReady() bool {
 // IsEmptied reports whether the job is halted, or will halt once a worker detects that Redis lost its data or was
 // restored from an older snapshot. It is read-only. With Config.AcceptEmpty, the job doesn't halt for these
 // reasons.
+//
+// If s is nil, IsEmptied uses the engine's own sink.
 func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
+	s, err := e.sqlOrOwn(s)
+	if err != nil {
+		return false, err
+	}
 	return e.guard.IsEmptied(ctx, guard.Database{Identity: s.Identity, ReadClaim: s.Current, Store: s.db})
 }

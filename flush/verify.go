@@ -73,7 +73,13 @@ type Difference struct {
 // Both sides may change during the call. Verify rereads any key that appears to differ, and doesn't count dirty
 // keys as differences. Nor does it count changes that a running worker will detect on its own, provided that the
 // worker uses Follow for those keys or they keep changing during the call.
+//
+// If s is nil, Verify uses the engine's own sink.
 func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verified, error) {
+	s, err := e.sqlOrOwn(s)
+	if err != nil {
+		return nil, err
+	}
 	routes, err := e.job.Routes.Named(o.Table)
 	if err != nil {
 		return nil, err
