@@ -139,6 +139,7 @@ func newJob(conn lockkeeper.Conn, cfg Config, routes route.Routes) *job.Job {
 		Batch:    cfg.Batch,
 		Interval: cfg.Interval,
 		Log:      log,
+		Command:  cfg.command,
 		Routes:   routes,
 		Keys:     ledgerKeys,
 		Redis:    redis,

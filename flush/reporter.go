@@ -57,14 +57,15 @@ func newReporter(j *job.Job) *reporter {
 }
 
 // startReports reports the state of this process until stop is called.
-func (r *reporter) startReports(ctx context.Context, label, config string) (stop func()) {
+func (r *reporter) startReports(ctx context.Context, label, config, definedIn string) (stop func()) {
 	id := rand.Text()[:12]
 	r.mu.Lock()
 	r.me = Member{
-		ID:      id,
-		Label:   label,
-		Config:  config,
-		Started: time.Now().UTC().Truncate(time.Second),
+		ID:        id,
+		Label:     label,
+		Config:    config,
+		DefinedIn: definedIn,
+		Started:   time.Now().UTC().Truncate(time.Second),
 	}
 	r.mu.Unlock()
 

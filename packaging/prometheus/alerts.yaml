@@ -66,21 +66,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The oldest change in flush job {{ $labels.name }} has been pending for {{ $value | humanizeDuration }}
-          description: "Find the cause: lockkeeper flush status -f FILE"
+          description: "Find the cause: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperRedisEmptied
         expr: lockkeeper_flush_emptied == 1
         labels: {severity: critical}
         annotations:
           summary: Flush job {{ $labels.name }} is halted because Redis lost its data
-          description: "Review the recovery options and what each discards: lockkeeper flush status -f FILE"
+          description: "Review the recovery options and what each discards: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alert: LockkeeperRestored
         expr: lockkeeper_flush_restored == 1
         labels: {severity: critical}
         annotations:
           summary: Flush job {{ $labels.name }} has halted its take mappings because Redis or the database reverted to an earlier state
-          description: "Review the recovery options and what each discards: lockkeeper flush status -f FILE"
+          description: "Review the recovery options and what each discards: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#after-a-restore
       - alert: LockkeeperEntriesDoNotFit
         expr: lockkeeper_flush_nothing_fits == 1 or delta(lockkeeper_flush_ignored_entries[5m]) > 0
@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Entries remain in Redis because they don't match mapping {{ $labels.table }} in flush job {{ $labels.name }}
-          description: "Find the cause: lockkeeper flush status -f FILE"
+          description: "Find the cause: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperScanFailing
         expr: lockkeeper_flush_scan_failing == 1
@@ -96,14 +96,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A scan in flush job {{ $labels.name }} is failing, so changes may not reach the database
-          description: "Find the cause: lockkeeper flush status -f FILE"
+          description: "Find the cause: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperKeysParked
         expr: lockkeeper_flush_parked_keys > 0
         labels: {severity: warning}
         annotations:
           summary: "Flush job {{ $labels.name }} has {{ $value }} parked keys that can't be written to the database"
-          description: "If missing rows are the cause and are expected, set no_row: drop in the mapping. List the reasons: lockkeeper flush parked ls -f FILE"
+          description: "If missing rows are the cause and are expected, set no_row: drop in the mapping. List the reasons: lockkeeper flush parked ls {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#parked-keys
       - alert: LockkeeperFlushStopped
         expr: lockkeeper_flush_active == 0
@@ -111,7 +111,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Flush job {{ $labels.name }} has no active worker
-          description: "Start one: lockkeeper flush run -f FILE"
+          description: "Start one: lockkeeper flush run -f FILE, or the Go service that runs the job"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       # Covers any other cause of a failing flush health check. It waits longer than the alerts that it defers to.
       - alert: LockkeeperFlushCheckFails
@@ -122,7 +122,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Flush job {{ $labels.name }} is failing its health check
-          description: "Find the cause: lockkeeper flush status -f FILE"
+          description: "Find the cause: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-a-job-halts
       # When Redis loses a job's keys, its alerts resolve and its health check returns 404. These two then fire for a day.
       - alert: LockkeeperFlushVanished

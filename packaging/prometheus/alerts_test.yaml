@@ -59,7 +59,7 @@ tests:
           - exp_labels: {severity: critical, name: players}
             exp_annotations:
               summary: Flush job players is halted because Redis lost its data
-              description: "Review the recovery options and what each discards: lockkeeper flush status -f FILE"
+              description: "Review the recovery options and what each discards: lockkeeper flush status players"
               runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alertname: LockkeeperScanFailing
         eval_time: 45s # the next scan may succeed

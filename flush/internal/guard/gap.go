@@ -27,7 +27,7 @@ func (g *Guard) HandleMismatches(
 	}
 
 	g.Job.Log.Error("Redis or the database was restored to an older state, so take mappings are halted; run flush status for recovery options",
-		"loss", describeGap(gap))
+		"loss", describeGap(gap), "command", g.Job.Command("status"))
 	return true, g.Job.Ledger.RecordGap(ctx, control, &gap)
 }
 

@@ -21,11 +21,13 @@ func (g *Guard) LogHalt(wasHalted bool, err error) (isHalted bool) {
 
 	switch {
 	case errors.Is(err, errRolledBack):
-		g.Job.Log.Error("Redis was restored to an older state, so the job is halted; run flush status for recovery options")
+		g.Job.Log.Error("Redis was restored to an older state, so the job is halted; run flush status for recovery options",
+			"command", g.Job.Command("status"))
 		return true
 	case errors.Is(err, ErrEmptied):
-		g.Job.Log.Error("Redis has lost the job's data, so the job is halted; run flush status for recovery options; " +
-			"its pauses and mapping history may be lost too, so review any recent mapping changes")
+		g.Job.Log.Error("Redis has lost the job's data, so the job is halted; run flush status for recovery options; "+
+			"its pauses and mapping history may be lost too, so review any recent mapping changes",
+			"command", g.Job.Command("status"))
 		return true
 	default:
 		return false

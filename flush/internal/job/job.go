@@ -37,6 +37,9 @@ type Job struct {
 	Interval time.Duration // how long an idle worker sleeps between passes
 	Log      *slog.Logger  // adds the job's name to every record
 
+	// Command returns the command line of a flush subcommand for this job, to suggest in the log.
+	Command func(subcommand string) string
+
 	Routes  route.Routes
 	Redis   *source.Redis
 	Readers []*source.Reader // Readers[i] reads the values of Routes[i]

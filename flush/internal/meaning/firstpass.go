@@ -205,7 +205,7 @@ func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, scope stri
 	reason := fmt.Sprintf(
 		"missing: delete would delete %d of the %d rows of the table %s that belong to the mapping, "+
 			"because their entries are not in %s (flush plan shows them); "+
-			"to keep the rows, copy them to Redis with flush load, or remove missing: delete",
+			"to keep the rows, copy them to Redis with flush load (Engine.Load in Go), or remove missing: delete",
 		deleted, stored, r.Table.Name, r.Mapper.Keys.Text)
 	return objection{id: "deletes " + scope, reason: reason}
 }

@@ -1,10 +1,10 @@
 package worker
 
 import (
-	"log/slog"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 )
 
 const parksLoggedPerMinute = 30
@@ -16,23 +16,23 @@ type parkLog struct {
 	omitted int
 }
 
-func (l *parkLog) add(log *slog.Logger, p *batch.Parking) {
-	l.rotate(log)
+func (l *parkLog) add(j *job.Job, p *batch.Parking) {
+	l.rotate(j)
 	if l.logged == parksLoggedPerMinute {
 		l.omitted++
 		return
 	}
 	l.logged++
-	log.Warn("key parked", "key", p.Name(), "column", p.Column, "reason", p.Reason)
+	j.Log.Warn("key parked", "key", p.Name(), "column", p.Column, "reason", p.Reason)
 }
 
 // rotate starts a new minute if the current one is over, and logs how many keys were omitted.
-func (l *parkLog) rotate(log *slog.Logger) {
+func (l *parkLog) rotate(j *job.Job) {
 	if time.Since(l.since) < time.Minute {
 		return
 	}
 	if l.omitted > 0 {
-		log.Warn("more keys were parked but not logged; see flush parked ls", "keys", l.omitted)
+		j.Log.Warn("more keys were parked but not logged; see flush parked ls", "keys", l.omitted, "command", j.Command("parked ls"))
 	}
 	*l = parkLog{since: time.Now()}
 }

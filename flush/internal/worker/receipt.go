@@ -129,7 +129,7 @@ func (s *Session) addParkedKeys(b *batch.Batch, rcpt *receipt) {
 	// for a paused mapping are left out, because the pause itself was logged.
 	for _, parking := range rcpt.taken.Parks {
 		if !parking.Waits {
-			s.parkLog.add(s.job.Log, &parking)
+			s.parkLog.add(s.job, &parking)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (s *Session) addParked(rcpt *receipt, parking *batch.Parking) {
 	if parking.Item != nil {
 		rcpt.parkedItems = append(rcpt.parkedItems, parking.Item)
 	}
-	s.parkLog.add(s.job.Log, parking)
+	s.parkLog.add(s.job, parking)
 }
 
 // addStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.

@@ -259,11 +259,11 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 			return nil, err
 		}
 
-		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
+		if !FlushExists(s, lock.State) {
 			return nil, notFoundError{fmt.Errorf("flush job %q not found in Redis", job)}
 		}
 
-		f := NewFlush(FlushFile("", 0).WithCommands(c.Commands), job, s, lock.State, time.Now())
+		f := NewFlush(FlushOnRedis(job, s).WithCommands(c.Commands), job, s, lock.State, time.Now())
 		f.lockWaiters = lock.Length
 		f.ReadParkedCauses(ctx, e, maxParkedCauses)
 

@@ -116,6 +116,11 @@ const (
 	RoleSilent  = string(flushstate.RoleSilent)
 )
 
+// FlushExists reports whether Redis knows a flush job, given its status and its lock.
+func FlushExists(s flush.Status, lock lockkeeper.State) bool {
+	return lock.Held || s.Epoch > 0 || s.Dirty > 0 || len(s.Members) > 0 || s.Emptied != nil
+}
+
 // NewFlush converts a flush job's status and evaluates its states.
 func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 	status := copyFlush(s, lock, now)

@@ -146,7 +146,7 @@ func (s *Flush) StateNamed(name string) *State {
 // disappeared.
 func (o Origin) DescribeRefusedScan(table string, keys, gone int) *State {
 	return newState(StateScan, fmt.Sprintf("%d of %d keys for table %s disappeared between scans, so no rows were deleted", gone, keys+gone, table),
-		"restore the keys, or if they were deleted on purpose and flush verify lists only obsolete rows, delete those: "+o.Command("verify --repair --deletes 100% --table", table))
+		"restore the keys, or if they were deleted on purpose and "+o.fileOrGo("flush verify", "Engine.Verify")+" lists only obsolete rows, delete those: "+o.Command("verify --repair --deletes 100% --table", table))
 }
 
 // hasFoundNoKeys reports whether the active worker's scans are empty and it has never had anything to flush. That

@@ -37,7 +37,7 @@ func ListChoices(reason flushstate.Reason, s flush.Status, command CommandFunc) 
 }
 
 func (s *Flush) describeHalt(reason flushstate.Reason) *State {
-	h := halt{command: s.origin.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
+	h := halt{command: s.origin.Command, origin: s.origin, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
 	d := Decision{Summary: SummarizeHalt(reason, "the job", s.Gap), Details: h.listDetails(reason), Choices: h.listChoices(reason)}
 	if reason == flushstate.Restored && s.Emptied != nil {
 		return &State{Name: StateRestored, Text: d.Summary, IsImplied: true}
@@ -54,6 +54,7 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 // A halt contains the facts that determine the recovery options.
 type halt struct {
 	command  CommandFunc // formats a flush subcommand
+	origin   Origin      // used only by listDetails
 	mappings flush.MappingCounts
 	emptied  *flush.Emptied // nil unless a worker has noticed that Redis has lost data
 	restored time.Time      // zero unless the take mappings have halted
@@ -89,7 +90,7 @@ func (h halt) listDetails(reason flushstate.Reason) []string {
 		return []string{
 			describeGap(h.gap),
 			"Detected at " + h.restored.Format(time.RFC3339) + ". New entries stay in Redis until you choose a recovery option.",
-			"To accept duplicate or lost entries automatically instead of halting, set accept_restored: true in the config file.",
+			"To accept duplicate or lost entries automatically instead of halting, set " + h.origin.fileOrGo("accept_restored: true in the config file.", "Config.AcceptRestored."),
 		}
 	}
 
@@ -112,11 +113,16 @@ func (h halt) listDetails(reason flushstate.Reason) []string {
 	}
 
 	if reason == flushstate.RedisEmptied && h.canLoad() && mayTake(h.mappings) {
-		details = append(details, "A job with take mappings may stay halted after a load. If so, load prints one last step, which discards nothing.")
+		details = append(details, "A job with take mappings may stay halted after a load. If so, "+
+			h.origin.fileOrGo("load prints one last step, which discards nothing.", "check the status again for the last step."))
 	}
 
 	if n := h.mappings.Unloadable; n > 0 {
 		details = append(details, fmt.Sprintf("The Redis keys of %s can't be rebuilt from the database, so load can't restore them.", text.Count(n, "mapping", "mappings")))
+	}
+
+	if h.origin.isGo() && h.lacksKeys() && h.canLoad() {
+		details = append(details, "A load needs the job's mappings, so call it from your Go program.")
 	}
 
 	return details

@@ -70,7 +70,7 @@ func (s *Flush) checkParked() *State {
 	causes, list := s.parkedCauses, s.origin.Command("parked ls")
 	what := fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun())
 	if causes.noRow > 0 {
-		what += "; check the mapping's table and key, and only if the missing rows were deleted on purpose, set " + dropSetting + " to discard such values"
+		what += "; check the mapping's table and key, and only if the missing rows were deleted on purpose, set " + s.origin.fileOrGo(dropSetting, "NoRow: flush.NoRowDrop") + " to discard such values"
 	}
 
 	if causes.inDoubt == 0 {

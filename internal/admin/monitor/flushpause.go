@@ -71,7 +71,7 @@ func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 	switch {
 	case p.ChangesMeaning:
 		return []Choice{
-			{"If the change is a mistake, revert it, check the config file and restart the workers.", changesWait, s.origin.Command("check --tables")},
+			{"If the change is a mistake, revert it, check the " + s.origin.settings() + " and restart the workers.", changesWait, s.origin.Command("check --tables")},
 			{"If the change is intended and you have prepared the data for it, accept it.", "The worker then writes the rows as described above. Any data that this discards is permanently lost.", resume},
 		}
 	case p.Retries:
@@ -80,7 +80,7 @@ func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 	}
 
 	return []Choice{
-		{"If the mapping is wrong, review the errors, fix the config file and restart the workers.", changesWait, s.origin.Command("parked ls --table", p.Table)},
+		{"If the mapping is wrong, review the errors, fix the " + s.origin.settings() + " and restart the workers.", changesWait, s.origin.Command("parked ls --table", p.Table)},
 		{"If the mapping is correct and the values are invalid, resume it.", "This discards nothing: the worker parks the invalid values.", resume},
 	}
 }
@@ -100,5 +100,5 @@ func (s *Flush) suggestRepair(reason string) string {
 		return grantRedisPermissions
 	}
 
-	return "check the tables against the config file: " + s.origin.Command("migrate")
+	return "check the tables against the " + s.origin.settings() + ": " + s.origin.Command("migrate")
 }

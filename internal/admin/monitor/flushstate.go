@@ -215,8 +215,9 @@ func (s *Flush) checkStrandedJobs() *State {
 	}
 
 	job := s.StrandedJobs[0]
+	setting := s.origin.fileOrGo("job: "+job+" in a copy of the config file", fmt.Sprintf("Config.Job = %q", job))
 	return newFailure(StateStranded, fmt.Sprintf("job %s previously consumed these keys and left unwritten or parked entries", job),
-		fmt.Sprintf("start a worker with job: %s in a copy of the config file, then resume its mappings, drain it, retry or drop its parked entries, and stop it", job))
+		"start a worker with "+setting+", then resume its mappings, drain it, retry or drop its parked entries, and stop it")
 }
 
 func (s *Flush) checkRewriting() *State {

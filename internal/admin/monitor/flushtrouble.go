@@ -41,7 +41,7 @@ func (s *Flush) listChoicesOfDatabase() []Choice {
 	return []Choice{
 		{"If the database URL is wrong, fix it and restart the worker.", changesWait, s.origin.Command("run")},
 		{
-			"If you moved or restored the job's database there, or the previous URL was a mistake, adopt it. Use this flag only once, on one worker.",
+			"If you moved or restored the job's database there, or the previous URL was a mistake, adopt it. Use this " + s.origin.fileOrGo("flag", "setting") + " only once, on one worker.",
 			"This discards any data that exists only in the previous database." + s.announceRestored("If the new one is missing consumed entries"),
 			s.origin.Command("run --adopt-database"),
 		},
@@ -56,7 +56,7 @@ func (s *Flush) listChoicesOfTables(fallback string) []Choice {
 
 	return []Choice{
 		{"If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.", changesWait, ""},
-		{"If no restore is in progress and you have no backup, continue with new tables. Use this command only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.origin.Command(fallback)},
+		{"If no restore is in progress and you have no backup, continue with new tables. Use this " + s.origin.fileOrGo("command", "setting") + " only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.origin.Command(fallback)},
 	}
 }
 
@@ -83,7 +83,7 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 			move += " (it halts with " + StateRestored + " if consumed entries are missing)"
 		}
 
-		return StateOther, "correct the database URL in the worker's config file or, " + move + ", start the worker once with " + s.origin.Command("run --adopt-database")
+		return StateOther, "correct the database URL in the worker's " + s.origin.fileOrGo("config file", "settings") + " or, " + move + ", start the worker once with " + s.origin.Command("run --adopt-database")
 	case source == flushstate.TroubleOfDroppedTables:
 		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.origin.Command(recreateTables))
 	case source == flushstate.TroubleOfRemadeTables:

@@ -125,7 +125,9 @@ func PausedBy(user string, since time.Time, took time.Duration) string {
 type Origin struct {
 	group string // "schedule" or "flush", like the command
 	file  string // "" if the caller has no config file
-	name  string // the schedule's name, if there is no file
+	name  string // of the schedule or flush job, if there is no file
+
+	definedIn string // see flush.Member.DefinedIn; "" if there is a file, or the workers don't all report the same
 
 	flags    []string // flags that select the config file; nil means -f
 	commands text.CommandBuilder
@@ -139,7 +141,7 @@ func ScheduleFile(file string) Origin { return Origin{group: "schedule", file: f
 // ScheduleOnRedis returns the origin of a schedule for a caller without a config file.
 func ScheduleOnRedis(name string) Origin { return Origin{group: "schedule", name: name} }
 
-// FlushFile returns the origin of a flush job with the given interval. Callers without a config file pass "" and 0.
+// FlushFile returns the origin of a flush job defined in a file, with the given interval.
 func FlushFile(file string, interval time.Duration) Origin {
 	return Origin{group: "flush", file: file, interval: interval}
 }
@@ -147,6 +149,10 @@ func FlushFile(file string, interval time.Duration) Origin {
 // Command returns a command line for this schedule or flush job. verb is a subcommand with any fixed flags, separated
 // by spaces. Pass user-defined values, such as job and table names, in args.
 func (o Origin) Command(verb string, args ...string) string {
+	if o.name != "" && o.group == "flush" {
+		return o.flushCommandByName(verb, args)
+	}
+
 	if o.name != "" {
 		switch {
 		case len(args) == 1:
@@ -188,5 +194,5 @@ func (o Origin) WithCommands(commands text.CommandBuilder) Origin {
 // configDiffers returns the state for processes whose settings differ from the config file.
 func (o Origin) configDiffers(what string, processes []string) *State {
 	file := cmp.Or(o.file, "the newest process")
-	return newState(StateConfig, fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file), "deploy the same config file to every host and restart")
+	return newState(StateConfig, fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file), "deploy the same "+o.settings()+" to every host and restart")
 }

@@ -26,6 +26,24 @@ type Flush struct {
 
 	// NamesOf returns the names of a table's mappings. It is required only for actions on a table.
 	NamesOf func(table string) []string
+
+	// IsObserver means that Engine is from flush.NewObserver, and so knows the mappings' names but not their tables.
+	IsObserver bool
+}
+
+// forTable calls action with each name that the engine needs in order to select a table's mappings, or the whole job if
+// table is "".
+func (f *Flush) forTable(table string, action func(name string) error) error {
+	if table == "" || !f.IsObserver {
+		return action(table)
+	}
+
+	var errs []error
+	for _, name := range f.NamesOf(table) {
+		errs = append(errs, action(name))
+	}
+
+	return errors.Join(errs...)
 }
 
 // sendRequest calls sendConfirmed for the job, passing send's error through Hints.Explain.
@@ -194,7 +212,13 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 		return "", err
 	}
 
-	if err := f.sendRequest(ctx, func() error { return f.Engine.Pause(ctx, p) }); err != nil {
+	pause := func(name string) error {
+		named := p
+		named.Table = name
+		return f.Engine.Pause(ctx, named)
+	}
+
+	if err := f.sendRequest(ctx, func() error { return f.forTable(p.Table, pause) }); err != nil {
 		return "", err
 	}
 
@@ -218,7 +242,8 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 		return "", err
 	}
 
-	if err := f.sendRequest(ctx, func() error { return f.Engine.Resume(ctx, table) }); err != nil {
+	resume := func(name string) error { return f.Engine.Resume(ctx, name) }
+	if err := f.sendRequest(ctx, func() error { return f.forTable(table, resume) }); err != nil {
 		return "", err
 	}
 

@@ -130,7 +130,7 @@ func confirmRetryParked(ctx context.Context, h *handler, req *actionRequest) (*c
 
 	q := &confirmation{Title: fmt.Sprintf("Retry the parked entries of %s?", f.Job), Button: "Retry"}
 	if warning := selection.OverwriteWarning(); warning != "" {
-		q.Facts = []string{warning + ".", "Compare the entries with their rows first, and drop outdated ones with lockkeeper flush parked drop."}
+		q.Facts = []string{warning + ".", "Compare the entries with their rows first, and drop outdated ones by adding their names to " + f.Command("parked drop")}
 	}
 
 	return q, nil

@@ -85,7 +85,8 @@ func resumeJob(ctx context.Context, h *handler, req *actionRequest) (string, err
 // flushOf returns the flush job that a request targets.
 func (h *handler) flushOf(ctx context.Context, req *actionRequest) (*operate.Flush, error) {
 	job := req.path("job")
-	if known := h.collector.Flush(ctx, job); known.Err != nil {
+	known := h.collector.Flush(ctx, job)
+	if known.Err != nil {
 		return nil, known.Err
 	}
 
@@ -95,8 +96,7 @@ func (h *handler) flushOf(ctx context.Context, req *actionRequest) (*operate.Flu
 		return nil, err
 	}
 
-	origin := monitor.FlushFile("", 0).WithCommands(h.collector.Commands)
-	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Inspect: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
+	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(known.Value.Origin()), Job: job, Inspect: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 		lock, err := locks.Inspect(ctx, flush.LockName(job))
 		if err != nil {
 			return flush.Status{}, lock, err

@@ -140,7 +140,7 @@ var importRules = []importRule{
 		flush/internal/source flush/internal/take flush/internal/value flush/internal/lists`},
 	{from: "flush", to: `
 		. sqlfence internal/logging internal/lock/core internal/flushstate internal/redis/script internal/backoff
-		internal/setting internal/sqlerr`},
+		internal/setting internal/sqlerr internal/text`},
 	{from: "schedule/internal/cron"},
 	{from: "schedule/internal/jobstore", to: `
 		. internal/lock/core internal/schedulerules internal/redis/script internal/redis/replication
@@ -172,7 +172,7 @@ var importRules = []importRule{
 		internal/schedulerules internal/redis/script internal/redis/replication internal/backoff internal/store
 		internal/text internal/keyspace internal/admin/foreign internal/admin/monitor internal/admin/operate
 		internal/admin/web internal/setting`},
-	{from: "examples", to: ". flush sqlfence adapters/goredisconn"},
+	{from: "examples", to: ". flush sqlfence dashboard adapters/goredisconn"},
 	{from: "packaging", to: "."},
 	{from: "lab", to: ". sqlfence flush schedule adapters internal lockkeepertest cmd"},
 }

@@ -22,6 +22,8 @@ type console struct {
 	*cli.Console
 	*flushfile.Definition
 	engine *flush.Engine
+
+	isByName bool // there is no config file, so Definition and engine come from the job's latest status
 }
 
 // noSink stands in for the database, which most commands don't need.
@@ -59,6 +61,10 @@ func (c *console) status(ctx context.Context) (flush.Status, lockkeeper.State, e
 	}
 
 	s, err := c.engine.Status(ctx)
+	if err == nil && c.isByName {
+		s, err = c.rediscover(ctx, s)
+	}
+
 	return s, lock, c.explain(err)
 }
 
@@ -122,6 +128,8 @@ func (c *console) explain(err error) error {
 		return nil
 	case errors.As(err, &redisErr):
 		return c.Server.Explain(redisErr.error)
+	case c.isByName: // there is no database to blame
+		return err
 	}
 
 	return cli.Unavailable(fmt.Errorf("%s: %w", c.Target, err))

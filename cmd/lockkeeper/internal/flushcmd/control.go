@@ -29,7 +29,7 @@ second. To wait until the changes are written, use flush drain.`,
 func (c *console) operations() *operate.Flush {
 	return &operate.Flush{
 		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
-		Job: c.Job, Inspect: c.status, NamesOf: c.NamesOf,
+		Job: c.Job, Inspect: c.status, NamesOf: c.NamesOf, IsObserver: c.isByName,
 	}
 }
 
@@ -45,17 +45,23 @@ func (c *console) printOutcome(done string, err error) error {
 func pauseCommand(a *cli.App) *cobra.Command {
 	var p flush.Pause
 	c := &cobra.Command{
-		Use:   "pause -f FILE --reason TEXT",
+		Use:   "pause (JOB | -f FILE) --reason TEXT",
 		Short: "Pause a flush job or mapping",
 		Long: `Pause a flush job, or one mapping with --table, until you run flush resume. Pending changes
 accumulate in Redis and use memory there.
 
 The active worker finishes its current batch and keeps the lock. flush status shows who paused
-the job and why.`,
+the job and why.` + byNameHelp,
 		Example: `  lockkeeper flush pause -f players.yaml --reason "schema migration"
-  lockkeeper flush pause -f players.yaml --reason "oversized rows" --table player`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.pause(ctx, p) })
+  lockkeeper flush pause players --reason "oversized rows" --table player`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, err := onlyJob(c, args)
+			if err != nil {
+				return err
+			}
+
+			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.pause(ctx, p) })
 		},
 	}
 
@@ -85,7 +91,7 @@ func resumeCommand(a *cli.App) *cobra.Command {
 	var table string
 	var accepted operate.Acceptance
 	c := &cobra.Command{
-		Use:   "resume -f FILE",
+		Use:   "resume (JOB | -f FILE)",
 		Short: "Resume a paused or halted flush job",
 		Long: `Resume a paused flush job, or one mapping with --table, regardless of who paused it.
 
@@ -102,11 +108,17 @@ to see how much data each option discards.
                      mappings. Entries that reappeared in Redis are written twice, and entries
                      missing from the database stay lost.
 
-A restart from a snapshot can cause both halts. You can pass both flags together.`,
+A restart from a snapshot can cause both halts. You can pass both flags together.` + byNameHelp,
 		Example: `  lockkeeper flush resume -f players.yaml
-  lockkeeper flush resume -f players.yaml --table player`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, accepted) })
+  lockkeeper flush resume players --table player`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, err := onlyJob(c, args)
+			if err != nil {
+				return err
+			}
+
+			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.resume(ctx, table, accepted) })
 		},
 	}
 

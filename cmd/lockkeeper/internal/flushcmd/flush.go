@@ -32,7 +32,10 @@ settings, run lockkeeper help flush-file.`,
 		statusCommand(a), nowCommand(a), pauseCommand(a), resumeCommand(a),
 		drainCommand(a), stepDownCommand(a), verifyCommand(a), resyncCommand(a), loadCommand(a),
 	} {
-		sub.Args = cli.NoArgs
+		if sub.Args == nil {
+			sub.Args = cli.NoArgs
+		}
+
 		cli.AddFileFlag(sub, "flush")
 		c.AddCommand(sub)
 	}

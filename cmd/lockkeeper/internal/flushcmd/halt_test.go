@@ -3,6 +3,7 @@ package flushcmd
 import (
 	"encoding/json"
 	"maps"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -86,6 +87,18 @@ func TestDataLossHaltsJobUntilAccepted(t *testing.T) {
 		Assert(t, cli.ExitOK, "players resumed with the current contents of Redis", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	assertQuery(env, playersQuery, replacedPlayers)
+}
+
+func TestHaltedJobWithConfigFileIsNotReferredToGo(t *testing.T) {
+	t.Parallel()
+	env := newEmptiedEnv(t, "")
+
+	worker := startRegisteredWorker(env)
+	worker.WaitForLog(haltLog)
+
+	assert.Contains(t, worker.Stderr(), strings.TrimSpace(commandLine(env, "status")))
+	clitest.Run(t, "flush", "status", "players", "--redis", env.Server.URL()).
+		Assert(t, cli.ExitOK, "lockkeeper flush load --dry-run -f FILE --redis "+env.Server.URL()+"\n", "")
 }
 
 func TestResyncEndsHaltOnceRedisIsRefilled(t *testing.T) {

@@ -28,7 +28,8 @@ until you retry or drop it.
 
 NAME is a Redis key, or one of its fields, members, elements or entries, as in
 'orders:7 entry 1526919030474-0'. A Redis key on its own selects all its parked entries. Names with
-special characters are printed in quotes with escapes such as \n, and are accepted in that form.`,
+special characters are printed in quotes with escapes such as \n, and are accepted in that form.` + byNameHelp + `
+These commands need only Redis: the active worker carries out retries and drops in the database.`,
 		Example: `  lockkeeper flush parked ls    -f players.yaml
   lockkeeper flush parked show  -f players.yaml player:7
   lockkeeper flush parked retry -f players.yaml --table player
@@ -56,14 +57,19 @@ func parkedListCommand(a *cli.App) *cobra.Command {
 	var limit int
 	var asJSON bool
 	c := &cobra.Command{
-		Use:   "ls -f FILE",
+		Use:   "ls (JOB | -f FILE)",
 		Short: "List parked keys, oldest first",
 		Long:  `List parked keys, oldest first, with their tables and the reasons they were parked.`,
 		Example: `  lockkeeper flush parked ls -f players.yaml
-  lockkeeper flush parked ls -f players.yaml --table player --limit 0 --json`,
-		Args: cli.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.listParked(ctx, table, limit, asJSON) })
+  lockkeeper flush parked ls players --table player --limit 0 --json`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, err := onlyJob(c, args)
+			if err != nil {
+				return err
+			}
+
+			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.listParked(ctx, table, limit, asJSON) })
 		},
 	}
 
@@ -149,18 +155,23 @@ func parkedTable(shown []shownParked, total int) []string {
 func parkedShowCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
-		Use:   "show -f FILE NAME...",
+		Use:   "show (JOB | -f FILE) NAME...",
 		Short: "Show the details of parked keys",
 		Long: `Show the details of parked keys: the table, the full reason, when each was parked and the number
 of attempts. For an entry, also show the start of its value.`,
 		Example: `  lockkeeper flush parked show -f players.yaml player:7
-  lockkeeper flush parked show -f players.yaml player:7 player:8 --json`,
-		RunE: func(c *cobra.Command, names []string) error {
-			if len(names) == 0 {
-				return cli.Usagef("missing key name; usage: %s -f FILE NAME...", c.CommandPath())
+  lockkeeper flush parked show players player:7 player:8 --json`,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, names, err := splitJob(c, args)
+			if err != nil {
+				return err
 			}
 
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.showParked(ctx, names, asJSON) })
+			if len(names) == 0 {
+				return cli.Usagef("missing key name; usage: %s (JOB | -f FILE) NAME...", c.CommandPath())
+			}
+
+			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.showParked(ctx, names, asJSON) })
 		},
 	}
 
@@ -302,7 +313,7 @@ func parkedRetryCommand(a *cli.App) *cobra.Command {
 	var ch parkedSelector
 	var yes bool
 	c := &cobra.Command{
-		Use:   "retry -f FILE NAME... | --all | --table TABLE | --in-doubt",
+		Use:   "retry (JOB | -f FILE) (NAME... | --all | --table TABLE | --in-doubt)",
 		Short: "Retry parked keys",
 		Long: `Retry parked keys in the next pass, after you have fixed the value or the table. Each stays parked
 until it is written. A Redis key is also retried automatically when the application changes it,
@@ -314,14 +325,19 @@ in the database. --in-doubt retries those entries, so some may be counted twice.
 If an entry may overwrite newer values in its row, the command asks for confirmation.
 With --yes or without a terminal, it prints a warning and proceeds.`,
 		Example: `  lockkeeper flush parked retry -f players.yaml player:7
-  lockkeeper flush parked retry -f players.yaml --table player`,
-		RunE: func(c *cobra.Command, names []string) error {
+  lockkeeper flush parked retry players --table player`,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, names, err := splitJob(c, args)
+			if err != nil {
+				return err
+			}
+
 			ch.names = names
 			if err := ch.check(c); err != nil {
 				return err
 			}
 
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.retryParked(ctx, &ch, yes) })
+			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.retryParked(ctx, &ch, yes) })
 		},
 	}
 
@@ -383,21 +399,26 @@ func parkedDropCommand(a *cli.App) *cobra.Command {
 	var ch parkedSelector
 	var yes bool
 	c := &cobra.Command{
-		Use:   "drop -f FILE NAME... | --all | --table TABLE | --in-doubt",
+		Use:   "drop (JOB | -f FILE) (NAME... | --all | --table TABLE | --in-doubt)",
 		Short: "Discard parked keys without writing them",
 		Long: `Discard parked keys without writing them. Their rows are left unchanged, and later changes to the
 Redis keys are flushed as usual. Dropping an entry consumed by take destroys its only copy.
 
 The command asks for confirmation. Without a terminal, it requires --yes.`,
 		Example: `  lockkeeper flush parked drop -f players.yaml player:7
-  lockkeeper flush parked drop -f players.yaml --all --yes`,
-		RunE: func(c *cobra.Command, names []string) error {
+  lockkeeper flush parked drop players --all --yes`,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, names, err := splitJob(c, args)
+			if err != nil {
+				return err
+			}
+
 			ch.names = names
 			if err := ch.check(c); err != nil {
 				return err
 			}
 
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.dropParked(ctx, &ch, yes) })
+			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.dropParked(ctx, &ch, yes) })
 		},
 	}
 

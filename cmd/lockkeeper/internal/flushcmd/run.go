@@ -291,6 +291,7 @@ func engineConfig(a *cli.App, j *flushfile.Definition) flush.Config {
 	cfg := j.Flush()
 	cfg.Prefix = a.KeyPrefix()
 	cfg.Logger = a.Log
+	cfg.FileCommand = func(subcommand string) string { return j.Command(subcommand) }
 	return cfg
 }
 

@@ -22,7 +22,7 @@ func statusCommand(a *cli.App) *cobra.Command {
 	var asJSON, watch, check bool
 	var maxAge time.Duration
 	c := &cobra.Command{
-		Use:   "status -f FILE",
+		Use:   "status (JOB | -f FILE)",
 		Short: "Show a flush job's state, backlog and workers",
 		Long: `Show a flush job's state and recommended action, followed by its lag, backlog, parked keys, workers
 and pauses. The command queries only Redis, not the database.
@@ -44,14 +44,25 @@ and otherwise appends a report every two seconds.
     may wait for the job's interval plus one minute.
   - No worker is running, Redis or the database is unresponsive, or Redis rejects writes.
   - Redis lost the job's data, or Redis or the database was restored.
-  - A mapping is paused or matches nothing, a scan failed or was refused, or keys are parked.`,
+  - A mapping is paused or matches nothing, a scan failed or was refused, or keys are parked.` + byNameHelp,
 		Example: `  lockkeeper flush status -f players.yaml
-  lockkeeper flush status -f players.yaml --watch
+  lockkeeper flush status players --watch
   lockkeeper flush status -f players.yaml --check --max-age 5m
   lockkeeper flush status -f players.yaml --json | jq .oldest_seconds`,
-		RunE: func(c *cobra.Command, _ []string) error {
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error {
+			job, err := onlyJob(c, args)
+			if err != nil {
+				return err
+			}
+
+			connect := onExistingJob
+			if watch || check { // these report a job that Redis has lost as having no worker
+				connect = onJob
+			}
+
 			hasMaxAge := c.Flags().Changed("max-age")
-			return onConsole(a, c, func(ctx context.Context, c *console) error {
+			return connect(a, c, job, func(ctx context.Context, c *console) error {
 				if watch {
 					return c.watchStatus(ctx, asJSON)
 				}
@@ -212,7 +223,7 @@ func (s *jobStatus) processLines(now time.Time) []string {
 func (s *jobStatus) workerNotes(p *monitor.FlushProcess) string {
 	var parts []string
 	if p.ConfigDiffers {
-		parts = append(parts, "mappings differ from the config file")
+		parts = append(parts, "mappings differ from "+s.Origin().Reference())
 	}
 
 	if p.Refused > 0 {

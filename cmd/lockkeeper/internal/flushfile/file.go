@@ -1,6 +1,7 @@
 package flushfile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,12 +16,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Definition is a parsed flush config file with its resolved database.
+// A Definition is a parsed flush config file with its resolved database, or the outline from [FromStatus].
 type Definition struct {
 	*config.File
 	Target      store.Database
 	HasDatabase bool
 
+	onRedis     *monitor.Origin // nil if there is a config file
 	commands    text.CommandBuilder
 	passwordErr error // stops only the commands that need the database
 }
@@ -97,6 +99,25 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	return j, nil
 }
 
+// FromStatus outlines a job from its status in Redis, for a command that was given its name instead of a config file.
+// The result has no database, and its mappings have only a name and a table.
+func FromStatus(a *cli.App, job string, s flush.Status) *Definition {
+	file := &config.File{Name: "job " + job, Job: job}
+	for _, m := range s.Recorded {
+		file.Mappings = append(file.Mappings, flush.Mapping{Name: m.Name, Table: m.Table})
+	}
+
+	// A mapping can be paused before it is recorded, or after it was removed.
+	for _, p := range s.Pauses {
+		if p.Table != "" && !slices.Contains(flush.Names(file.Mappings), p.Table) {
+			file.Mappings = append(file.Mappings, flush.Mapping{Name: p.Table})
+		}
+	}
+
+	origin := monitor.FlushOnRedis(job, s)
+	return &Definition{File: file, onRedis: &origin, commands: a.Commands()}
+}
+
 // repeatDatabaseInCommands adds LOCKKEEPER_DATABASE to suggested commands, because it may have been set for one command
 // only. If its URL contains a password, they require the variable instead of showing it.
 func (j *Definition) repeatDatabaseInCommands(url string) {
@@ -110,6 +131,10 @@ func (j *Definition) repeatDatabaseInCommands(url string) {
 
 // Origin returns the source of the job's settings.
 func (j *Definition) Origin() monitor.Origin {
+	if j.onRedis != nil {
+		return j.onRedis.WithCommands(j.commands)
+	}
+
 	return monitor.FlushFile(j.Name, j.Interval).WithCommands(j.commands)
 }
 
@@ -146,7 +171,8 @@ func (j *Definition) CheckTable(table string) error {
 		return nil
 	}
 
-	return cli.Usagef("%s has no mapping for table %q; available mappings: %s", j.Name, table, strings.Join(j.NamesOf(""), ", "))
+	available := cmp.Or(strings.Join(j.NamesOf(""), ", "), "none recorded in Redis")
+	return cli.Usagef("%s has no mapping for table %q; available mappings: %s", j.Name, table, available)
 }
 
 // Part describes a table's mapping for use in messages, or the whole job if table is "".

@@ -31,7 +31,8 @@ func TestHaltIsReportedAndNoActionClearsIt(t *testing.T) {
 	page.AssertAction(http.StatusConflict, "flush resume --accept-empty", "flush/players/now", nil)
 	page.AssertAction(http.StatusConflict, "flush resume --accept-empty", "flush/players/resume", nil)
 	page.WaitForResponse("/", http.StatusOK, "<b>REDIS EMPTIED</b>")
-	load := "lockkeeper flush load --prefer database -f FILE --redis " + env.Server.URL()
+	load := "lockkeeper flush load --prefer database -f FILE --redis " + env.Server.URL() +
+		" # in Go: engine.Load(ctx, nil, flush.LoadOptions{Prefer: flush.PreferDatabase})" // no worker says which it is
 	page.WaitForResponse("/flush/players", http.StatusOK, "<pre><code>"+load+"</code></pre>")
 	page.WaitForResponse("/", http.StatusOK, `<use href="#mark-bad"/></svg>REDIS EMPTIED</small>`)
 
