@@ -3,10 +3,12 @@
 //
 // To set up a flush job:
 //
-//  1. Describe how Redis keys become rows with [Mapping] and [Column].
-//  2. Create an engine with [Open], which also creates Lockkeeper's own tables.
-//  3. Call [Engine.Run], which flushes until its context is canceled.
-//  4. Monitor the job with [Engine.Status].
+//  1. Open the database with sql.Open, or use your existing pool. With GORM, that is gormDB.DB(), and with
+//     pgxpool, stdlib.OpenDBFromPool(pool).
+//  2. Describe how Redis keys become rows with [Mapping] and [Column].
+//  3. Create an engine with [Open], which also creates Lockkeeper's own tables.
+//  4. Call [Engine.Run] in every process. It flushes until its context is canceled.
+//  5. At shutdown, wait for Run to return before you close the lock client, the Redis client and the database.
 //
 // For example, suppose an application counts page views with INCR views:7. This job adds each increment to the
 // articles.views column exactly once:
@@ -25,8 +27,25 @@
 //
 // Set Config.Interval to control how often Run flushes. Don't call [Session.Pass] from a scheduler instead.
 //
-// The package uses database/sql and imports no driver. The examples also cover a queue, a mirror, [Engine.Plan] and
-// [Engine.Load]. See docs/guides/flush.md for the guide, and docs/operations/flush.md for the runbook.
+// The examples also cover a queue, a mirror, [Engine.Plan] and [Engine.Load]. See docs/guides/flush-go.md for the
+// guide, and docs/operations/flush.md for the runbook.
+//
+// # Before you deploy
+//
+// The package imports no driver. It works with pgx, lib/pq, go-sql-driver/mysql, modernc.org/sqlite and
+// mattn/go-sqlite3, and needs no session settings.
+//
+//   - On MySQL and MariaDB, connect with charset=utf8mb4, and pass the dialect that matches the server. On SQLite,
+//     use WAL mode, a busy timeout and _txlock=immediate.
+//   - Timestamps are written in UTC. If a column holds local times, as with loc=Local, set Column.StoredIn.
+//   - If the lock client has a prefix, pass it to [NewProducer] too.
+//   - A [WriteFunc] must return at its first database error, and the hooks in [Trace] must not block.
+//   - Alert on the job's health check, because it can halt while Run keeps running. Use /check/flush/JOB of package
+//     dashboard, or "lockkeeper flush status JOB --check".
+//   - If the job halts, "lockkeeper flush status JOB" lists the recovery options. Repopulating Redis needs the
+//     mappings, so give your program a way to call [Engine.Load].
+//   - [Open] detects a clone of the database less reliably than the lockkeeper command does. Give staging its own
+//     Redis or prefix, and see [SQL.SetAddress].
 //
 // # Mappings
 //

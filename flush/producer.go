@@ -33,8 +33,9 @@ type Producer struct {
 	marker ledger.Marker
 }
 
-// NewProducer returns a producer for a job. The prefix must match the engine's. If empty,
-// [lockkeeper.DefaultPrefix] is used.
+// NewProducer returns a producer for a job. The prefix must match the engine's, or no worker sees the marks. If
+// empty, [lockkeeper.DefaultPrefix] is used. For an engine from [Open] without a Config.Prefix, pass
+// cmp.Or(locks.Prefix(), lockkeeper.NoPrefix).
 func NewProducer(conn lockkeeper.Conn, prefix, job string) (*Producer, error) {
 	if conn == nil {
 		return nil, errors.New("flush: nil Conn")

@@ -3,7 +3,6 @@ package flush_test
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -35,17 +34,6 @@ func nightlyReport(ctx context.Context, addr string, report func(context.Context
 }
 
 func changePlayers(ctx context.Context, conn lockkeeper.Conn) error {
-	players, err := flush.NewProducer(conn, "", "players")
-	if err != nil {
-		return err
-	}
-	if err := players.Set(ctx, "player:7", "name", "Ann", "points", "12"); err != nil {
-		return err
-	}
-	return players.Delete(ctx, "player:8")
-}
-
-func changeMorePlayers(ctx context.Context, conn lockkeeper.Conn) error {
 	players, err := flush.NewProducer(conn, "", "players")
 	if err != nil {
 		return err
@@ -91,7 +79,7 @@ func TestReadme(t *testing.T) {
 
 	conn := redistest.NewConn(server.Addr())
 	t.Cleanup(conn.Close)
-	require.NoError(t, errors.Join(changePlayers(ctx, conn), changeMorePlayers(ctx, conn)))
+	require.NoError(t, changePlayers(ctx, conn))
 	assert.Equal(t, server.Do(t, "HGET", "player:7", "points"), "22")
 	assert.Equal[any](t, server.Do(t, "ZCARD", flush.KeysOf("", "players").Dirty), int64(2))
 

@@ -122,7 +122,7 @@ func (h halt) listDetails(reason flushstate.Reason) []string {
 	}
 
 	if h.origin.isGo() && h.lacksKeys() && h.canLoad() {
-		details = append(details, "A load needs the job's mappings, so call it from your Go program.")
+		details = append(details, "A load needs the job's mappings, so call it from your Go program; see docs/guides/flush-go.md#recover-a-halted-job.")
 	}
 
 	return details
