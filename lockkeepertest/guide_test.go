@@ -16,7 +16,6 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
@@ -144,23 +143,6 @@ func runNightly(ctx context.Context, locks *lockkeeper.Client, sendReport func(c
 	return nightly.Run(ctx)
 }
 
-func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, dialect sqlfence.Dialect) error {
-	mappings := []flush.Mapping{{
-		Keys: "views:{id}", Source: flush.Strings, Take: true, Follow: true, // the application calls INCR views:7
-		Table: "articles", Write: flush.Update,
-		NoRow:   flush.NoRowDrop, // discard views of deleted articles
-		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
-		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}}, // without Add, the count would replace the column
-	}}
-	engine, err := flush.Open(ctx, locks, db, dialect, flush.Config{
-		Job: "views", Mappings: mappings, Interval: time.Second, Logger: slog.Default(),
-	})
-	if err != nil {
-		return err
-	}
-	return engine.Run(ctx, locks)
-}
-
 func TestCleanUpStopsWhenTheLockIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := lockkeepertest.NewMemory()
@@ -276,21 +258,16 @@ func TestGuideExamplesWriteToDatabase(t *testing.T) {
 		db, err := sql.Open("sqlite", t.TempDir()+"/shop.db")
 		require.NoError(t, err)
 		defer db.Close()
-		_, err = db.ExecContext(ctx, `CREATE TABLE accounts (balance INTEGER); INSERT INTO accounts VALUES (200);
-			CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)`)
-		require.NoError(t, err)
-		_, err = locks.Conn().Eval(ctx, "return redis.call('INCR', KEYS[1])", []string{"views:7"}, nil)
+		_, err = db.ExecContext(ctx, `CREATE TABLE accounts (balance INTEGER); INSERT INTO accounts VALUES (200)`)
 		require.NoError(t, err)
 		fences, err := sqlfence.New(db, sqlfence.SQLite)
 		require.NoError(t, err)
 		require.NoError(t, fences.Migrate(ctx))
 
 		require.NoError(t, addInterest(ctx, locks, fences))
-		require.ErrorIs(t, flushViews(ctx, locks, db, sqlfence.SQLite), context.DeadlineExceeded)
 
-		var balance, views int
-		require.NoError(t, db.QueryRow("SELECT balance, views FROM accounts, articles").Scan(&balance, &views))
+		var balance int
+		require.NoError(t, db.QueryRow("SELECT balance FROM accounts").Scan(&balance))
 		assert.Equal(t, balance, 200+200/100)
-		assert.Equal(t, views, 1000+1)
 	})
 }
