@@ -2,6 +2,8 @@ package hostcall
 
 import (
 	"context"
+	"fmt"
+	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -34,18 +36,45 @@ type call struct {
 
 // Run calls f, concurrently with other calls, and waits until it returns or the code is blocked. If the code is already
 // blocked, Run returns false without calling f.
+//
+// If f panics during the wait, so does Run, because its caller may be prepared to recover. A later panic is discarded.
 func (r *Runner) Run(f func()) bool {
-	r.mu.Lock()
-	if r.isBlockedLocked() {
-		r.mu.Unlock()
+	panicked := make(chan string, 1)
+	returned := r.start(func() {
+		defer func() {
+			if value := recover(); value != nil {
+				panicked <- fmt.Sprintf("%v\n\n%s", value, debug.Stack())
+			}
+		}()
+
+		f()
+	})
+	if returned == nil {
 		return false
 	}
 
-	c := r.beginLocked(f)
-	r.mu.Unlock()
+	r.await(context.Background(), returned)
+	select {
+	case report := <-panicked:
+		panic(report)
+	default:
+		return true
+	}
+}
 
+// start calls f in a new goroutine, and returns a channel that is closed when it has returned. If the code is blocked,
+// start returns nil without calling f.
+func (r *Runner) start(f func()) <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.isBlockedLocked() {
+		return nil
+	}
+
+	c := r.beginLocked(f)
 	returned := make(chan struct{})
-	go func() { // outlives Run only if the code is blocked
+	go func() { // Run or Flush waits for it, unless the code is blocked
 		defer close(returned)
 
 		c.f()
@@ -54,8 +83,7 @@ func (r *Runner) Run(f func()) bool {
 
 		r.endLocked(c)
 	}()
-	r.await(context.Background(), returned)
-	return true
+	return returned
 }
 
 // Enqueue calls f after the calls that were enqueued before. It never waits, and never drops a call.

@@ -2,6 +2,7 @@ package hostcall
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -72,6 +73,19 @@ func TestQuickCallsDoNotHideBlockedOne(t *testing.T) {
 		synctest.Wait()
 		assert.True(t, r.Run(func() {}))
 	})
+}
+
+func TestRunPanicsOnCallersGoroutine(t *testing.T) {
+	r := &Runner{Patience: time.Hour}
+	defer func() {
+		report := fmt.Sprint(recover())
+
+		assert.Contains(t, report, "bug in the host")
+		assert.Contains(t, report, "runner_test.go", "the stack must show where it happened")
+		assert.Equal(t, r.Pending(), 0)
+	}()
+
+	r.Run(func() { panic("bug in the host") })
 }
 
 func TestFlushWaitsForQueueInOrder(t *testing.T) {
