@@ -129,8 +129,11 @@ func TestBlockedHookDoesNotDelayCancellationOrRenewal(t *testing.T) {
 					conn.injectFault(nil)
 					later := mustTry(t, client.Mutex("later"))
 					advanceClock(time.Minute)
+					blocked := gate.Blocked()
+					advanceClock(time.Minute)
 					assert.NoError(t, later.Err())
-					assert.Equal(t, gate.Blocked(), 1)
+					assert.Greater(t, blocked, 0)
+					assert.Equal(t, gate.Blocked(), blocked, "later calls must be queued")
 
 					gate.Unblock()
 					advanceClock(0)
@@ -182,6 +185,42 @@ func TestCloseWaitsForSlowHooks(t *testing.T) {
 		closeClient(t, client)
 
 		assert.Equal(t, calls.Load(), leases)
+	})
+}
+
+func TestSlowRenewHookBuildsNoBacklogForClose(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		trace := &lockkeeper.Trace{Renew: func(lockkeeper.RenewTrace) { time.Sleep(time.Second) }}
+		client := newClient(t, newFakeRedis().newConn(), lockkeeper.Config{Trace: trace})
+		mustTry(t, client.Mutex("orders", lockkeeper.WithTTL(time.Second))) // three renewals per second
+		advanceClock(time.Minute)
+		start := time.Now()
+
+		closeClient(t, client)
+
+		assertElapsedAtMost(t, "Close", start, time.Second)
+	})
+}
+
+func TestSlowLoseHookDoesNotDelayOtherLossesFoundByRenewals(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		const leases = 50
+		redis := newFakeRedis()
+		var calls atomic.Int32
+		trace := &lockkeeper.Trace{Lose: func(lockkeeper.LoseTrace) {
+			time.Sleep(time.Second)
+			calls.Add(1)
+		}}
+		client := newClient(t, redis.newConn(), lockkeeper.Config{Trace: trace})
+		for i := range leases {
+			mustTry(t, client.Mutex(fmt.Sprint(i)))
+		}
+
+		redis.Flush()
+		advanceClock(lockkeeper.DefaultTTL)
+
+		assert.Equal(t, calls.Load(), leases)
+		closeClient(t, client)
 	})
 }
 

@@ -291,13 +291,7 @@ func (l *Lease) loseWithInner(end core.End, hooks hookMode) {
 		c.logLoss(l.lock.name, err)
 	}
 
-	for _, lease := range ended {
-		lease.traceEnd(hooks)
-	}
-
-	for _, lease := range lost {
-		lease.traceLoss(err, hooks)
-	}
+	c.traceEndsAndLosses(ended, lost, err, hooks)
 }
 
 // addLossAfterClose adds a loss to the error of a lease that Close has canceled, because its work was relying on the lock

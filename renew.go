@@ -193,7 +193,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	ctx := c.renewalContextLocked(batch[0])
 	send := func() (hasFailed bool) {
-		_ = c.renew(ctx, batch, core.Never, queuedHooks) // each lease keeps its error
+		_ = c.renew(ctx, batch, core.Never, concurrentHooks) // each lease keeps its error
 		return false
 	}
 	key := holdOf(batch[0]).lock.key()
@@ -337,7 +337,7 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 		return
 	}
 
-	if err := c.renew(ctx, []*core.Lease{l}, core.Never, queuedHooks); err != nil {
+	if err := c.renew(ctx, []*core.Lease{l}, core.Never, concurrentHooks); err != nil {
 		return
 	}
 

@@ -16,9 +16,9 @@ import (
 // If a call such as Try, Extend or Release causes or detects the event, the hook runs before that call returns. A hook
 // that blocks there blocks the call, and the client keeps renewing any lock that the call has not released yet.
 //
-// Other events are queued, so a blocked hook can't delay a renewal or the cancellation of a lease's contexts. Queued
-// calls of Lose and End run one at a time, and are never dropped. Those of Renew and Late have their own queue, which
-// holds up to 10,000 calls. [Client.Close] waits for both queues.
+// For other events, the hook runs in the background, so it can't delay a renewal or the cancellation of a lease's
+// contexts. Calls of Lose and End are never dropped. Background calls of Renew and Late are dropped while 10,000 are
+// pending. [Client.Close] waits for the background calls.
 type Trace struct {
 	// Acquire is called when the acquisition in Try, Acquire or Do finishes, and for each term of
 	// Election.Run. For a multi-lock, this and the other hooks are called per lock.
@@ -90,15 +90,16 @@ type EndTrace struct{ Lease *Lease }
 type hookMode uint8
 
 const (
-	directHooks hookMode = iota // on the current goroutine, which belongs to the host
-	queuedHooks                 // in the background, because other leases depend on the current goroutine
+	directHooks     hookMode = iota // on the current goroutine, which belongs to the host
+	queuedHooks                     // in the background, because other leases depend on the current goroutine
+	concurrentHooks                 // in the background, but as concurrent as the renewals that cause them, or a slow hook would fall behind
 )
 
 const (
 	// hookPatience is how long Close waits for a hook that doesn't return.
 	hookPatience = 10 * time.Second
 
-	// maxRenewalHooks limits the queued calls of Trace.Renew and Trace.Late. Later ones are dropped.
+	// maxRenewalHooks limits the pending calls of Trace.Renew and Trace.Late. Later ones are dropped.
 	maxRenewalHooks = 10_000
 )
 
@@ -130,6 +131,22 @@ func (l *Lease) traceGrant() {
 	}
 }
 
+// traceEndsAndLosses calls Trace.End for the leases in ended, and then Trace.Lose for those in lost.
+func (c *Client) traceEndsAndLosses(ended, lost []*Lease, err error, mode hookMode) {
+	if mode == concurrentHooks && c.cfg.Trace != nil { // one background call keeps the order
+		c.endHooks.Go(func() { c.traceEndsAndLosses(ended, lost, err, directHooks) })
+		return
+	}
+
+	for _, lease := range ended {
+		lease.traceEnd(mode)
+	}
+
+	for _, lease := range lost {
+		lease.traceLoss(err, mode)
+	}
+}
+
 // traceLoss calls Trace.Lose.
 func (l *Lease) traceLoss(err error, mode hookMode) {
 	if c := l.lock.c; c.cfg.Trace != nil {
@@ -158,13 +175,15 @@ func (c *Client) traceLate(by time.Duration) {
 	}
 }
 
-// callHook calls a hook, which may be nil, either directly or through queue.
-func callHook[Event any](hook func(Event), event Event, mode hookMode, queue *hostcall.Runner) {
+// callHook calls a hook, which may be nil, either directly or through background.
+func callHook[Event any](hook func(Event), event Event, mode hookMode, background *hostcall.Runner) {
 	switch {
 	case hook == nil:
 	case mode == directHooks:
 		hook(event)
+	case mode == concurrentHooks:
+		background.Go(func() { hook(event) })
 	default:
-		queue.Enqueue(func() { hook(event) })
+		background.Enqueue(func() { hook(event) })
 	}
 }

@@ -62,6 +62,13 @@ func (r *Runner) Run(f func()) bool {
 	}
 }
 
+// Go calls f concurrently with other calls, or enqueues it if the code is blocked. It never waits.
+func (r *Runner) Go(f func()) {
+	if r.start(f) == nil {
+		r.Enqueue(f)
+	}
+}
+
 // start calls f in a new goroutine, and returns a channel that is closed when it has returned. If the code is blocked,
 // start returns nil without calling f.
 func (r *Runner) start(f func()) <-chan struct{} {
