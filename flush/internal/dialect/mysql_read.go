@@ -142,7 +142,8 @@ func (s mysql) lookUpRows(
 	whereArgs := p.flattenArguments(keys)
 	if s.returnsKey(p) {
 		text := s.buildLookUp(p, p.quotedColumns[0], len(keys), lock)
-		return query(ctx, q, scan, text, whereArgs...)
+		text, args := s.inlineIntegers(text, whereArgs)
+		return query(ctx, q, scan, text, args...)
 	}
 
 	keyIndex := newKeyCase(p, len(keys), arbitraryKeys, thenKeyIndex)

@@ -214,8 +214,31 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 		if sizeOf(group[0]) > maxStatementBytes {
 			return execPrepared(ctx, tx, text, args)
 		}
+		text, args = s.inlineIntegers(text, args)
 		return tx.ExecContext(ctx, text, args...)
 	})
+}
+
+// inlineIntegers writes the arguments into the SQL if all of them are integers, which need no escaping. The driver then
+// doesn't prepare the statement, which costs a round trip and, for thousands of counters, much of the server's time.
+func (s mysql) inlineIntegers(text string, args []any) (string, []any) {
+	if !s.session.prepares || strings.Count(text, "?") != len(args) {
+		return text, args
+	}
+
+	inlined := make([]byte, 0, 2*len(text))
+	rest := text
+	for _, arg := range args {
+		n, isInteger := arg.(int64)
+		if !isInteger {
+			return text, args
+		}
+		before, after, _ := strings.Cut(rest, "?")
+		inlined = append(inlined, before...)
+		inlined = strconv.AppendInt(inlined, n, 10)
+		rest = after
+	}
+	return string(inlined) + rest, nil
 }
 
 // updateSQL returns the UPDATE for the given number of rows, whose keys may be in any order.

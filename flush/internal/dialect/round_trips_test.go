@@ -132,6 +132,20 @@ func (db *liveDB) apply(table *dialect.Table, rows [][]any) func(tx *sql.Tx) err
 	}
 }
 
+// Without interpolateParams, the driver prepares each statement that has arguments:
+// https://github.com/go-sql-driver/mysql#interpolateparams
+func TestCountersNeedNoPreparedStatement(t *testing.T) {
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		db := openCounted(t, database)
+		db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT)", "INSERT INTO t VALUES (-1, 10), (2, 20)")
+		deltas := [][]any{{int64(-1), int64(-15)}, {int64(2), int64(4)}}
+
+		db.assertRoundTrips("update", roundTrips{mariaDB: 1, mySQL: 3}, db.apply(counters(t, "t", "id int64"), deltas))
+
+		db.assertQuery("SELECT group_concat(total ORDER BY id) FROM t", "-5,24")
+	})
+}
+
 // fillBacklog creates the table t, with a row for each key of backlogOf.
 func (db *liveDB) fillBacklog() {
 	db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, name VARCHAR(40) UNIQUE, total BIGINT)")
