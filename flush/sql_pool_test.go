@@ -60,7 +60,7 @@ func TestTimestampKeysIgnoreDriverZone(t *testing.T) {
 	}, slots)
 }
 
-// In this mode, the literal '' is NULL: https://mariadb.com/kb/en/sql-mode/#empty_string_is_null
+// In this mode, the literal ” is NULL: https://mariadb.com/kb/en/sql-mode/#empty_string_is_null
 func TestEmptyStringModeIsReported(t *testing.T) {
 	t.Parallel()
 	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {

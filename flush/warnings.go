@@ -31,7 +31,7 @@ func (e *Engine) warnOfSettings() {
 // warnOfServers logs the settings of Redis and the database that would give wrong data. The job runs regardless.
 func (e *Engine) warnOfServers(ctx context.Context) {
 	// The binary makes stricter checks, and words its advice for a config file.
-	if _, isBinary := e.sink.Sink.(interface{ OmitServerWarnings() }); isBinary {
+	if isBinary := e.cfg.FileCommand != nil; isBinary {
 		return
 	}
 

@@ -35,9 +35,6 @@ type Sink struct {
 
 func (s *Sink) Close() { _ = s.DB.Close() } // an error can't affect committed rows
 
-// OmitServerWarnings tells the flush engine that the commands check Redis and the database themselves.
-func (s *Sink) OmitServerWarnings() {}
-
 // Check wraps flush.SQL.Check. If lockkeeper_fence is missing, the error suggests the command that creates it.
 func (s *Sink) Check(ctx context.Context) error {
 	if s.guard != nil {
