@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
@@ -55,5 +56,29 @@ func TestCodeComesOnlyFromDriverErrors(t *testing.T) {
 		{name: "nil pointer", err: (*mysql.MySQLError)(nil)},
 	} {
 		t.Run(c.name, func(t *testing.T) { assert.Equal(t, sqlerr.Code(c.err), c.want) })
+	}
+}
+
+// A statusError is an application's error whose Code method has the same signature as that of modernc.org/sqlite.
+type statusError struct{ cause error }
+
+func (statusError) Error() string   { return "internal server error" }
+func (statusError) Code() int       { return http.StatusInternalServerError }
+func (e statusError) Unwrap() error { return e.cause }
+
+func TestCodeOfTheDriverOverridesThatOfTheApplication(t *testing.T) {
+	for _, c := range []struct{ database, want string }{
+		{database: "SQLite", want: "19"},
+		{database: "PostgreSQL", want: "23505"},
+		{database: "MariaDB", want: "1062"},
+	} {
+		t.Run(c.database, func(t *testing.T) {
+			db, _ := storetest.NewDatabase(t, c.database).CreateLedger(t)
+
+			_, err := db.ExecContext(t.Context(), "INSERT INTO t (id, v) VALUES (7, 'x'), (7, 'y')")
+
+			assert.Equal(t, sqlerr.Code(statusError{cause: err}), c.want, "wrapped")
+			assert.Equal(t, sqlerr.Code(errors.Join(statusError{}, err)), c.want, "joined")
+		})
 	}
 }
