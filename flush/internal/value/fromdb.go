@@ -153,13 +153,16 @@ func (t Type) decimalFromFloat(f float64) (any, error) {
 	return t.toDecimal(shortest, roundNothing)
 }
 
-// fromTime converts a value that the database returned as a time.Time. A Date is not converted to UTC first, because
-// the driver returns it as midnight in the time's own zone.
+// fromTime converts a value that the database returned as a time.Time. Most drivers return a Date as midnight in the
+// time's own zone. With its _loc option, mattn/go-sqlite3 returns midnight UTC, converted to that zone.
 func (t Type) fromTime(at time.Time) (any, error) {
 	switch t.Kind {
 	case Timestamp:
 		return newTimestamp(at.Format(time.RFC3339Nano), at.Unix(), int64(at.Nanosecond()))
 	case Date:
+		if !isMidnight(at) && isMidnight(at.UTC()) {
+			at = at.UTC()
+		}
 		if year := at.Year(); isMidnight(at) && year >= 1 && year <= 9999 {
 			return at.Format(time.DateOnly), nil
 		}

@@ -106,6 +106,9 @@ func TestFromDBNormalizesDriverValues(t *testing.T) {
 		{"date", []byte("0000-00-00"), rejected},
 		{"date", time.Date(2006, 1, 2, 0, 0, 0, 0, time.UTC), "2006-01-02"},
 		{"date", time.Date(2006, 1, 2, 0, 0, 0, 0, east), "2006-01-02"},
+		// See the _loc option in SQLiteRows.Next: https://github.com/mattn/go-sqlite3/blob/v1.14.55/sqlite3.go
+		{"date", time.Date(2006, 1, 2, 0, 0, 0, 0, time.UTC).In(east), "2006-01-02"},
+		{"date", time.Date(2006, 1, 2, 0, 0, 0, 0, time.UTC).In(time.FixedZone("west", -5*60*60)), "2006-01-02"},
 		{"date", time.Date(1, 1, 1, 0, 0, 0, 0, time.UTC), "0001-01-01"},
 		{"date", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC), rejected},
 		{"date", time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC), rejected},
