@@ -60,6 +60,27 @@ func TestTimestampKeysIgnoreDriverZone(t *testing.T) {
 	}, slots)
 }
 
+// The server converts a TIMESTAMP from the session's time zone: https://dev.mysql.com/doc/refman/8.4/en/datetime.html
+func TestDeleteMatchesTimestampKeyInLocalSession(t *testing.T) {
+	t.Parallel()
+	slots := flush.Mapping{
+		Keys: "slots", Source: flush.Sets, Missing: flush.Delete, Table: "slots",
+		Key: []flush.Column{{Name: "at", Field: "member", Type: flush.Timestamp}},
+	}
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
+		const selectHours = "SELECT unix_timestamp(at) DIV 3600 % 24 FROM slots ORDER BY at"
+		env.Exec("CREATE TABLE slots (at TIMESTAMP PRIMARY KEY)")
+		// The first member is earlier than the second by the session's offset.
+		env.Do("SADD", "slots", "2026-03-04T02:00:00Z", "2026-03-04T10:00:00Z", "2026-03-04T11:00:00Z")
+		env.StartWorker("a", env.NewSink(openPool(env, "time_zone=%27%2B08%3A00%27")), nil)
+		env.WaitForRows(selectHours, "2;10;11")
+
+		env.Do("SREM", "slots", "2026-03-04T10:00:00Z")
+
+		env.WaitForRows(selectHours, "2;11")
+	}, slots)
+}
+
 // In this mode, the literal ” is NULL: https://mariadb.com/kb/en/sql-mode/#empty_string_is_null
 func TestEmptyStringModeIsReported(t *testing.T) {
 	t.Parallel()

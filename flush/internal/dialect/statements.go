@@ -146,7 +146,7 @@ func (valueLists) deleteRows(
 	excludesVersion := excludedVersion != noVersion
 	statement := groupedStatement{
 		text:       func(n int) string { return p.server.deleteSQL(p, width, n, excludesVersion) },
-		appendItem: p.appendArguments,
+		appendItem: p.appendWritten,
 		finalArgs:  appendVersion(nil, excludedVersion),
 		maxItems:   maxParents,
 		maxBytes:   maxStatementBytes,
@@ -184,8 +184,8 @@ func (p *plan) appendArguments(args, row []any) []any {
 	return args
 }
 
-// appendWritten is appendArguments for an INSERT or UPDATE, which runs in the time zone p.zone. At UTC+2, it sends
-// 10:00 UTC as 12:00 if the column interprets times in the session's zone.
+// appendWritten is appendArguments for an INSERT, UPDATE or DELETE, which runs in the time zone p.zone. At UTC+2, it
+// sends 10:00 UTC as 12:00 if the column interprets times in the session's zone.
 func (p *plan) appendWritten(args, row []any) []any {
 	start := len(args)
 	args = p.appendArguments(args, row)
