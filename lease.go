@@ -269,10 +269,15 @@ func (l *Lease) loseWithInner(end core.End, hooks hookMode) {
 	err := l.lostError(end)
 	leases := l.appendWithInnerLocked(nil)
 	isUnconfirmed := l.isUnconfirmed
+	isInUse := slices.ContainsFunc(leases, func(lease *Lease) bool { return lease.err == nil || lease.err == ErrClosed })
 	c.mu.Unlock()
 	if isUnconfirmed {
 		l.finish(err, hooks)
 		return
+	}
+
+	if isInUse { // log first, because a hook may block
+		c.logLoss(l.lock.name, err)
 	}
 
 	var ended, lost []*Lease
@@ -287,11 +292,13 @@ func (l *Lease) loseWithInner(end core.End, hooks hookMode) {
 		}
 	}
 
-	if len(lost) > 0 {
-		c.logLoss(l.lock.name, err)
+	for _, lease := range ended {
+		lease.traceEnd(hooks)
 	}
 
-	c.traceEndsAndLosses(ended, lost, err, hooks)
+	for _, lease := range lost {
+		lease.traceLoss(err, hooks)
+	}
 }
 
 // addLossAfterClose adds a loss to the error of a lease that Close has canceled, because its work was relying on the lock

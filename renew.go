@@ -321,7 +321,21 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 	c.wakeKeeperLocked(now)
 	c.mu.Unlock()
 	for _, l := range lost {
-		holdOf(l).lose(l.End(), now, hooks)
+		holdOf(l).loseAtRenewal(l.End(), now, hooks)
+	}
+}
+
+// loseAtRenewal is like lose. With concurrentHooks, the goroutine that calls the hooks also cancels the lease, so that they
+// follow the cancellation immediately.
+func (h *hold) loseAtRenewal(end core.End, now core.Instant, hooks hookMode) {
+	c := h.lock.c
+	if hooks == directHooks || c.cfg.Trace == nil {
+		h.lose(end, now, hooks)
+		return
+	}
+
+	if !c.endHooks.TryGo(func() { h.lose(end, now, directHooks) }) {
+		h.lose(end, now, queuedHooks)
 	}
 }
 

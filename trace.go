@@ -131,22 +131,6 @@ func (l *Lease) traceGrant() {
 	}
 }
 
-// traceEndsAndLosses calls Trace.End for the leases in ended, and then Trace.Lose for those in lost.
-func (c *Client) traceEndsAndLosses(ended, lost []*Lease, err error, mode hookMode) {
-	if mode == concurrentHooks && c.cfg.Trace != nil { // one background call keeps the order
-		c.endHooks.Go(func() { c.traceEndsAndLosses(ended, lost, err, directHooks) })
-		return
-	}
-
-	for _, lease := range ended {
-		lease.traceEnd(mode)
-	}
-
-	for _, lease := range lost {
-		lease.traceLoss(err, mode)
-	}
-}
-
 // traceLoss calls Trace.Lose.
 func (l *Lease) traceLoss(err error, mode hookMode) {
 	if c := l.lock.c; c.cfg.Trace != nil {

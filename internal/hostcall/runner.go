@@ -64,10 +64,13 @@ func (r *Runner) Run(f func()) bool {
 
 // Go calls f concurrently with other calls, or enqueues it if the code is blocked. It never waits.
 func (r *Runner) Go(f func()) {
-	if r.start(f) == nil {
+	if !r.TryGo(f) {
 		r.Enqueue(f)
 	}
 }
+
+// TryGo calls f in a new goroutine. If the code is blocked, it returns false without calling f.
+func (r *Runner) TryGo(f func()) bool { return r.start(f) != nil }
 
 // start calls f in a new goroutine, and returns a channel that is closed when it has returned. If the code is blocked,
 // start returns nil without calling f.
