@@ -10,7 +10,8 @@ import (
 )
 
 // mysqlLockWait limits how long a statement waits for a row lock if it can't have a timeout of its own: a write on
-// MySQL, or any statement of a mapping's Go function. It is long enough to get through the queue for a popular row.
+// MySQL, or any statement of a mapping's Go function. It is long enough to get through the queue for a popular row,
+// and doubles along with the worker's own wait for a row that stays locked.
 const mysqlLockWait = 3 * time.Second
 
 // mysqlHasTimeoutsQuery selects whether a session's timeouts are at most those that sqlfence.MySQL recommends for
@@ -39,7 +40,7 @@ func (mysql) beginWithTimeouts(
 		return nil, nil, err
 	}
 
-	lockSeconds := math.Ceil(max(lockWait, mysqlLockWait).Seconds())
+	lockSeconds := mysqlLockWait.Seconds() * math.Ceil(max(lockWait, time.Second).Seconds())
 	text := fmt.Sprintf(mysqlSetTimeoutsFormat, IdleTimeout.Seconds(), lockSeconds)
 	if err := setTimeouts(ctx, conn, text); err != nil {
 		discardConn(conn)

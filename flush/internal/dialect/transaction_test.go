@@ -41,3 +41,25 @@ func TestServerEndsIdleTransaction(t *testing.T) {
 		})
 	}
 }
+
+func TestLockTimeoutGrowsWithPlannedWait(t *testing.T) {
+	db := openLive(t, storetest.NewDatabase(t, "MariaDB"))
+	for _, c := range []struct {
+		plannedWait time.Duration
+		wantSeconds int
+	}{
+		{plannedWait: 0, wantSeconds: 3},
+		{plannedWait: time.Second, wantSeconds: 3},
+		{plannedWait: 4 * time.Second, wantSeconds: 12},
+	} {
+		t.Run(c.plannedWait.String(), func(t *testing.T) {
+			var seconds int
+			err := db.Beginner(db.pool, c.plannedWait).Run(t.Context(), nil, func(tx *sql.Tx) error {
+				return tx.QueryRowContext(t.Context(), "SELECT @@innodb_lock_wait_timeout").Scan(&seconds)
+			})
+
+			assert.NoError(t, err)
+			assert.Equal(t, seconds, c.wantSeconds)
+		})
+	}
+}
