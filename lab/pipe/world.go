@@ -94,6 +94,19 @@ func (w *world) longest() time.Duration {
 	return max(ttl, 2*min(ttl, mostWork)) // hold extends leases by up to twice this minimum
 }
 
+// delayBeyondUndo returns the longest delay of a request that may arrive after its client's last release, or 0. Such a
+// request can acquire a lock that stays until its TTL. A client releases for two TTLs, with pauses of half a second.
+func (w *world) delayBeyondUndo() (longest time.Duration) {
+	lastRelease := 2*slices.Min(w.ttls) - 500*time.Millisecond
+	for _, f := range w.plan {
+		if f.Kind == lateRequest && f.Lasts > lastRelease {
+			longest = max(longest, f.Lasts)
+		}
+	}
+
+	return longest
+}
+
 // A Played is a history that has ended.
 type Played struct {
 	w           *world
@@ -134,7 +147,7 @@ func Play(seed uint64, p params) Played {
 	<-finished
 	settled := seed%2 == 0
 	if settled { // after this pause, only renewals can have kept a key alive
-		time.Sleep(w.longest() + w.server.back + time.Second)
+		time.Sleep(w.delayBeyondUndo() + w.longest() + w.server.back + time.Second)
 	}
 
 	w.closeAll()
