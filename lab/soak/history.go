@@ -113,7 +113,7 @@ func readHistory(ctx context.Context, dir string) (*history, error) {
 // order in which they were written.
 func newHistory(r *round, events []event) *history {
 	h := &history{round: r, holds: make(map[string][]*span)}
-	deaths, closings := make(map[string]int64), make(map[string]int64)
+	deaths := make(map[string]int64)
 	for _, e := range events {
 		switch e.What {
 		case quiet:
@@ -136,14 +136,12 @@ func newHistory(r *round, events []event) *history {
 			if _, dead := deaths[e.Who]; !dead {
 				deaths[e.Who] = e.At
 			}
-		case closing:
-			closings[e.Who] = e.At
 		}
 	}
 
-	h.follow(events, deaths, closings)
 	h.events = slices.Clone(events)
 	slices.SortStableFunc(h.events, func(a, b event) int { return cmp.Compare(a.At, b.At) })
+	h.follow(events, deaths, earliestCloseReleases(h.events))
 	if len(h.events) > 0 {
 		h.zero = h.events[0].At
 	}
@@ -157,6 +155,29 @@ func newHistory(r *round, events []event) *history {
 	}
 
 	return h
+}
+
+// earliestCloseReleases returns, for each worker, the earliest time at which Close may have released its locks. The
+// events must be sorted by time.
+//
+// A worker logs the closing event before it calls Close, so its leases stay valid a little longer. Close cancels all of
+// them before it releases any, so the locks must still be held at every step that begins during the call.
+func earliestCloseReleases(events []event) map[string]int64 {
+	earliest := make(map[string]int64)
+	inClose := make(map[string]bool)
+	for _, e := range events {
+		switch {
+		case e.What == closing:
+			inClose[e.Who] = true
+			earliest[e.Who] = e.At
+		case e.What == closed:
+			inClose[e.Who] = false
+		case e.What == step && inClose[e.Who]:
+			earliest[e.Who] = e.At
+		}
+	}
+
+	return earliest
 }
 
 // follow reads the events of the workers.

@@ -331,6 +331,27 @@ func TestOraclesDetectViolations(t *testing.T) {
 			want:   "after belief has ended",
 		},
 		{
+			name: "step after Close returns",
+			scenario: validScenario().
+				acquire(8201, "w4", 1, 200, 9000).
+				emit(8300, "w4", 0, event{What: closing}).
+				emit(8310, "w4", 0, event{What: closed}).
+				emit(8400, "w4", 1, event{What: step, Fence: 200, Owner: "w4.1"}),
+			oracle: "O8 no step without belief",
+			want:   "after belief has ended",
+		},
+		{
+			name: "Close releases the lock before it cancels the lease",
+			scenario: validScenario().
+				acquire(8201, "w4", 1, 200, 8700).
+				request(8298, "w4", 1, toRelease, yes, 0).
+				emit(8300, "w4", 0, event{What: closing}).
+				emit(8350, "w4", 1, event{What: step, Fence: 200, Owner: "w4.1"}).
+				hold("w5", 1, 8301, 8400, 201),
+			oracle: "O1 no two holders",
+			want:   "two have a",
+		},
+		{
 			name: "permission error without a fault",
 			scenario: validScenario().
 				emit(8200, "w4", 1, event{What: asks, Text: byAcquire}).
@@ -466,6 +487,12 @@ func TestOraclesAcceptEdgeCases(t *testing.T) {
 			emit(8300, "w4", 0, event{What: closing}).
 			emit(8302, "w4", 1, event{What: ended, Text: string(kindClosed)}).
 			hold("w5", 1, 8301, 8400, 201),
+		"step before Close cancels the lease": validScenario().
+			acquire(8201, "w4", 1, 200, 8700).
+			emit(8300, "w4", 0, event{What: closing}).
+			emit(8301, "w4", 1, event{What: step, Fence: 200, Owner: "w4.1"}).
+			emit(8302, "w4", 1, event{What: ended, Text: string(kindClosed)}).
+			emit(8303, "w4", 0, event{What: closed}),
 		"loss at the deadline": validScenario().
 			acquire(8201, "w4", 1, 200, 8700).
 			emit(8701, "w4", 1, event{What: ended, Text: string(kindLost)}),
