@@ -53,7 +53,7 @@ func TestRetriesStayOnOneScheduler(t *testing.T) {
 		sleepUntil(70 * time.Second)
 		status := jobStatus(t, b.scheduler)
 		assert.True(t, status.IsRepeated(), "while a retry is pending")
-		assert.Equal(t, status.Retry.Sub(clockStart), secondAttempt)
+		assert.Equal(t, status.Retry.Sub(clockStart), secondAttempt+startDelay)
 		assert.Equal(t, status.Running, nil)
 		require.NotEqual(t, status.Latest, nil)
 		assert.Equal(t, status.Latest.Error, "attempt 1 of 3: no disk")

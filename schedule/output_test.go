@@ -119,7 +119,7 @@ func TestOutputDelaysNoRun(t *testing.T) {
 		}
 
 		defer a.start().stop()
-		time.Sleep(time.Hour + maxUploadWait + time.Millisecond)
+		time.Sleep(time.Hour + startDelay + maxUploadWait + time.Millisecond)
 		assertHistory(t, observer, "a ok")
 
 		time.Sleep(30 * time.Minute)

@@ -227,7 +227,7 @@ func TestHistoryRecordsEveryOutcome(t *testing.T) {
 
 		const lastTick = 70 * time.Second
 		a := startProcess(t, server, "a", noSkew, job)
-		time.Sleep(lastTick + time.Second)
+		time.Sleep(lastTick + startDelay + time.Second)
 		a.stop()
 
 		reader := newProcess(t, server, "b", noSkew, job).scheduler
@@ -247,7 +247,7 @@ func TestHistoryRecordsEveryOutcome(t *testing.T) {
 		last := entries[0]
 		assert.Equal(t, last.Job, "report")
 		assert.Equal(t, last.Scheduled, clockStart.Add(lastTick))
-		assert.Equal(t, last.Started, last.Scheduled)
+		assert.Equal(t, last.Started, last.Scheduled.Add(startDelay))
 		assert.Equal(t, last.Ended.Sub(last.Started), time.Second)
 		assert.NotEqual(t, last.Fence, 0)
 		assert.False(t, last.Triggered, "a tick is not a manual run")

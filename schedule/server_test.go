@@ -5,6 +5,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -12,6 +13,10 @@ import (
 )
 
 const testSchedule = "nightly"
+
+// startDelay is how long a claim takes to reach the server. Without it, a run would start exactly on its tick, which
+// hides code that confuses the two times.
+const startDelay = time.Millisecond
 
 // A fakeServer is an in-memory Redis to which each process has its own connection.
 type fakeServer struct{ *lockkeepertest.Memory }
@@ -62,6 +67,9 @@ func (*fakeConn) OneServer() bool { return true }
 
 func (c *fakeConn) intercept(ctx context.Context, script string, run func() (any, error)) (any, error) {
 	script = cmp.Or(singleJobScripts[script], script)
+	if script == "claim" {
+		time.Sleep(startDelay)
+	}
 	if err := cmp.Or(c.before(ctx, script), ctx.Err()); err != nil {
 		return nil, err
 	}

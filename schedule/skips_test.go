@@ -155,6 +155,21 @@ func TestSkippedTickDoesNotRunAfterDeadlineIsRaised(t *testing.T) {
 	}
 }
 
+func TestTickAfterARunStaysSkipped(t *testing.T) {
+	t.Parallel()
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+		s := newScenario(t, server, Job{CatchUp: CatchUpNone, Leader: isLeader})
+		defer s.close()
+		s.start()
+
+		s.play(steps{110: stopAll, 130: startOne, 140: reload(func(j *Job) { j.CatchUp = CatchUpOne })})
+		sleepUntil(179 * time.Second)
+
+		assert.Contains(t, loggedSkips(&s.logs), "first=02:00 last=02:00")
+		assert.Equal(t, s.String(), "run ok")
+	})
+}
+
 // During a deploy that changes catch_up, one scheduler may skip a tick that another has already decided to run.
 func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
 	t.Parallel()
