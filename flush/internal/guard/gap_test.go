@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -92,6 +93,23 @@ func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 		env.AssertRows(flushtest.SelectLines, "a;d")
 		env.AssertLosses("entries")
 	}, flushtest.LogQueue())
+}
+
+// Without the halt, a later job would write the entries that a restore has brought back a second time.
+func TestForgetRefusesWhileTakesAreHalted(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	loseCommits(env)
+	assertTakesHalt(env, flush.Gap{Older: "database", Entries: 2})
+	observer, err := flush.NewObserver(env.Conn, "", env.Config.Job)
+	require.NoError(t, err)
+
+	err = observer.Forget(t.Context(), env.NewLocks(lockkeeper.Config{}))
+
+	assert.ErrorContains(t, err, "halted after data loss")
+	_, err = env.NewSession().Pass(t.Context())
+	assert.ErrorIs(t, err, flush.ErrRestored)
+	env.AssertRows(flushtest.SelectLines, "a")
 }
 
 // A recovery ends with a new timeline, as a promotion does:
