@@ -50,6 +50,9 @@ var commands = map[string]struct {
 	"DECRBY":      {2, 2, func(s *Server, a []string) any { return s.addToString(a[0], addInt(-parseInt(a[1]))) }},
 	"INCRBYFLOAT": {2, 2, func(s *Server, a []string) any { return s.addToString(a[0], addFloat(a[1])) }},
 
+	"PFADD":   {1, many, addToHyperLogLog},
+	"PFCOUNT": {1, many, countHyperLogLogs},
+
 	"HGET":         {2, 2, on(Hash, func(v *Value, a []string) any { return v.getField(a[0]) })},
 	"HEXISTS":      {2, 2, on(Hash, func(v *Value, a []string) any { return v.getField(a[0]) != nil })},
 	"HMGET":        {2, many, on(Hash, getFields)},

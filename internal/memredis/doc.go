@@ -6,6 +6,7 @@
 //
 //   - Replies whose order Redis leaves unspecified are sorted, and SPOP removes the first members.
 //   - Scans ignore COUNT (see Server.ScanPages), and XADD trims exactly, even with ~.
+//   - PFCOUNT is exact, and the bytes of a HyperLogLog have another format.
 //   - There are no users, hash slots or memory limits, and script flags are ignored.
 //   - Lua's tostring and .. keep all digits of a number, whereas Redis rounds to 14. Scripts must therefore format
 //     large numbers with string.format('%.0f').

@@ -41,6 +41,9 @@ var commandTemplates = [][]string{
 		"SET|SETNX|GETSET|APPEND key text", "SET key text PX|EX ttl", "SET key text PX 9000000 NX|GET",
 		"SETEX|PSETEX key ttl text", "INCRBY|DECRBY key int", "INCRBYFLOAT key 0.5|-2|x",
 	},
+	{ // HyperLogLogs, which have their own keys because GET would return other bytes
+		"PFADD h1|h2 name name", "PFADD|PFCOUNT|TYPE|DEL h1|h2", "PFCOUNT h1 h1|h2|k1", "SET|SADD h2 name",
+	},
 	{ // hashes
 		"HSET|HMSET|HSETNX key name text", "HSET key name text name text", "HGET|HEXISTS|HDEL key name",
 		"HMGET|HDEL key name name", "HLEN|HKEYS|HGETALL key", "HSCAN key 0 COUNT 100", "HSCAN key 0 MATCH a*|?",
