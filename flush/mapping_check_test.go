@@ -148,3 +148,73 @@ func TestOnlyEqualConstantsConflict(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckRejectsInvalidCountSettings(t *testing.T) {
+	t.Parallel()
+	one := "1"
+	tests := map[string]struct {
+		edit func(m *flush.Mapping)
+		want string
+	}{
+		"no missing":         {edit: func(m *flush.Mapping) { m.Missing = "" }, want: "set missing: zero"},
+		"missing: delete":    {edit: func(m *flush.Mapping) { m.Missing = flush.Delete }, want: "set missing: zero"},
+		"zero without count": {edit: func(m *flush.Mapping) { m.Count = false }, want: "add count: true"},
+		"zero with upsert":   {edit: func(m *flush.Mapping) { m.Write = flush.Upsert }, want: "set write: update"},
+		"scan deletes":       {edit: func(m *flush.Mapping) { m.ScanDeletes = 1 }, want: "never deletes rows"},
+		"take":               {edit: func(m *flush.Mapping) { m.Take = true }, want: "remove take"},
+		"each":               {edit: func(m *flush.Mapping) { m.Each = &flush.Each{} }, want: "remove take, each"},
+		"merge: add":         {edit: func(m *flush.Mapping) { m.Columns[0].Merge = flush.Add }, want: "and merge: add"},
+		"only a constant":    {edit: func(m *flush.Mapping) { m.Columns[0].Constant = &one }, want: "remove constant"},
+		"field":              {edit: func(m *flush.Mapping) { m.Columns[0].Field = "member" }, want: "remove field"},
+		"stream":             {edit: func(m *flush.Mapping) { m.Source = flush.Streams }, want: "count needs the source"},
+		"JSON":               {edit: func(m *flush.Mapping) { m.Source = flush.Documents }, want: "count needs the source"},
+	}
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			m := likeCounts(flush.Sets)
+			tt.edit(&m)
+			assert.ErrorContains(t, m.Check(), tt.want)
+		})
+	}
+}
+
+func TestCheckSuggestsCount(t *testing.T) {
+	t.Parallel()
+	attempts := map[string]func(m *flush.Mapping){
+		"plain column":        func(m *flush.Mapping) { m.Write = flush.Upsert },
+		"field: size":         func(m *flush.Mapping) { m.Columns[0].Field = "size" },
+		"merge: add":          func(m *flush.Mapping) { m.Columns[0].Merge = flush.Add },
+		"source: hyperloglog": func(m *flush.Mapping) { m.Source = "hyperloglog" },
+	}
+	for name, edit := range attempts {
+		t.Run(name, func(t *testing.T) {
+			m := likeCounts(flush.Sets)
+			m.Count = false
+			m.Missing = ""
+			edit(&m)
+			assert.ErrorContains(t, m.Check(), "count: true")
+		})
+	}
+}
+
+func TestCheckSuggestsPlaceholderForLiteralKey(t *testing.T) {
+	t.Parallel()
+	patterns := map[string]string{
+		"views:7":          "views:{id}",
+		"v2:post:7:views":  "v2:post:{id}:views",
+		"views:2026-01-02": "views:{id}",
+		"views:%d":         "views:{id}",
+		"views:%s:%d":      "views:{id}:{id2}",
+		"views:<id>":       "views:{id}",
+		"views:$id":        "views:{id}",
+		"views:id":         "views:{id}",
+		"views:":           "views:{id}",
+	}
+	for keys, want := range patterns {
+		t.Run(keys, func(t *testing.T) {
+			m := flushtest.ViewKeys()
+			m.Keys = keys
+			assert.ErrorContains(t, m.Check(), `write keys: "`+want+`"`)
+		})
+	}
+}

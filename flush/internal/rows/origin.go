@@ -3,6 +3,7 @@ package rows
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -115,8 +116,12 @@ func (l *Layout) resolveInValue(c *resolvedColumn, nonKeyCount int) error {
 
 	c.Field = l.fieldInValue(c)
 	if c.Field != NoField && !l.offersField(c.Field) {
+		at := setting.OfColumn(c.Name, "field")
+		if l.Counted != "" {
+			return at.Errorf("count reads only the size of the key, not %q: remove field", c.Field)
+		}
 		choices := strings.Join(l.KnownFields, " or ")
-		return setting.OfColumn(c.Name, "field").Errorf("a %s has no %q: %s", l.Source, c.Field, choices)
+		return at.Errorf("a %s has no %q: %s%s", l.Source, c.Field, choices, l.countHintFor(c))
 	}
 
 	c.origin = fromField
@@ -258,8 +263,26 @@ func (l *Layout) refuseUnknownField(c *resolvedColumn) error {
 		return setting.Named("keys").Errorf("%s", hint)
 	}
 
-	choices := strings.Join(l.suggestedFields(), " or ")
-	return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: set field to %s", c.Field, choices)
+	// With "views:7", the only field left to suggest is the value, and 12 views would then update the row with id 12.
+	if l.Keys.IsFixed() && l.Kind() == String && c.Rules.IsKey {
+		pattern, _ := l.Keys.withPlaceholder(c.Field)
+		return setting.Named("keys").Errorf("%q matches only that literal key, so the key column %s has nothing to read: "+
+			"write keys: %q, or for a single row, give the column a constant", l.Keys.Text, c.Name, pattern)
+	}
+
+	advice := "set field to " + strings.Join(l.suggestedFields(), " or ")
+	if pattern, hasID := l.Keys.withPlaceholder(c.Field); hasID && l.Keys.IsFixed() {
+		advice = fmt.Sprintf("if it is in the Redis key's name, write keys: %q; otherwise, %s", pattern, advice)
+	}
+	return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: %s%s", c.Field, advice, l.countHintFor(c))
+}
+
+// countHintFor returns countHint if the column could hold a size, and "" otherwise.
+func (l *Layout) countHintFor(c *resolvedColumn) string {
+	if c.Rules.IsKey || !c.Type.Kind.IsNumber() {
+		return ""
+	}
+	return l.countHint()
 }
 
 // suggestedFields returns the pattern parts and built-in fields that an error message can suggest for a column.

@@ -116,20 +116,44 @@ func (p *Pattern) parsePart(text string) (rest string, err error) {
 // IsFixed reports whether the pattern is the name of one key.
 func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
-// WildcardHint returns a hint if a fixed key contains a *, which was probably meant as a wildcard. Otherwise it
-// returns "".
+// foreignWildcard matches what stands for an ID in other notations: user:*, user:%d and user:<id>.
+var foreignWildcard = regexp.MustCompile(`\*|%[dsv]\b|<\w+>`)
+
+// WildcardHint returns a hint if a fixed key contains text that was probably meant as a wildcard, such as * or %d.
+// Otherwise it returns "".
 func (p *Pattern) WildcardHint() string {
-	if !p.IsFixed() || !strings.Contains(p.Text, "*") {
+	wildcard := foreignWildcard.FindString(p.Text)
+	if !p.IsFixed() || wildcard == "" {
 		return ""
 	}
 
 	// For "user:*:*", suggest "user:{id}:{id2}".
-	meant := strings.Replace(p.Text, "*", "{id}", 1)
-	for n := 2; strings.Contains(meant, "*"); n++ {
-		meant = strings.Replace(meant, "*", fmt.Sprintf("{id%d}", n), 1)
+	n := 0
+	meant := foreignWildcard.ReplaceAllStringFunc(p.Text, func(string) string {
+		n++
+		if n == 1 {
+			return "{id}"
+		}
+		return fmt.Sprintf("{id%d}", n)
+	})
+	return fmt.Sprintf("%s is not a wildcard in keys, so %q matches only that literal key: "+
+		"write keys: %q, with a column name in the braces", wildcard, p.Text, meant)
+}
+
+// exampleID matches a UUID, a date, a number or a variable such as $id.
+var exampleID = regexp.MustCompile(`[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}|\d+(-\d+)*|\$\w+`)
+
+// withPlaceholder returns the pattern of which a fixed key may be an example, such as "views:{id}" for "views:7".
+// The placeholder replaces the key's last ID, or is appended if it has none.
+func (p *Pattern) withPlaceholder(name string) (pattern string, hasID bool) {
+	placeholder := "{" + name + "}"
+	ids := exampleID.FindAllStringIndex(p.Text, -1)
+	if len(ids) == 0 {
+		prefix := strings.TrimSuffix(p.Text, ":"+name)
+		return strings.TrimRight(prefix, ":") + ":" + placeholder, false
 	}
-	return fmt.Sprintf("* is not a wildcard in keys, so %q matches only that literal key: "+
-		"write keys: %q, with a column name in the braces", p.Text, meant)
+	last := ids[len(ids)-1]
+	return p.Text[:last[0]] + placeholder + p.Text[last[1]:], true
 }
 
 // isWhole reports whether the pattern is one part, and nothing else.

@@ -102,7 +102,7 @@ func (l *linter) warnOfUnorderedWrites() {
 	}
 	// CheckOwnRows fails if the primary key doesn't give each item a row of its own.
 	if err := l.CheckOwnRows(); err != nil {
-		l.warn("%s, and they are written in any order: set merge if entries can share a row", err)
+		l.warn("%s, and they are written in any order: set merge if entries can share a row%s", err, l.countHint())
 	}
 }
 

@@ -98,11 +98,13 @@ const FileHelp = `A flush config file maps Redis keys to table rows. For example
   Mapping settings:
     source   Redis data type: hash, string, json, set, list, zset or stream
     each     one row per field, member or element: {name: "{user}::{post}"}, {value: json}
+    count    true: write the size of each set, zset, hash, list or HyperLogLog (source: string)
     write    upsert, update (never inserts or deletes rows) or insert (never changes rows)
     no_row   park or drop a value that has no row to update, or whose parent row is missing
     sql      custom statements instead of a table; needs name, and values for the :parameters
     quoted   true if a JSON serializer quoted the strings, as in Spring and Redisson
-    missing  keep, park or delete: what to do when a Redis key vanishes without a recorded delete
+    missing  keep, park or delete: what to do when a Redis key vanishes without a recorded delete;
+             count requires zero (its last member was removed) or keep (it has expired)
     limit    maximum number of elements in a set, list or sorted set (default 10000)
     follow   true: capture changes from Redis, so the application doesn't have to mark keys
     scan     {every: 1m, deletes: 5%}: periodically compare all keys to detect unmarked changes
