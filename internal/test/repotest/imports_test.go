@@ -179,8 +179,8 @@ var importRules = []importRule{
 
 // testImports lists the packages that any test may import.
 const testImports = `
-	lockkeepertest internal/test internal/memredis adapters/goredisconn internal/store internal/lock/core
-	internal/flushstate internal/redis/script internal/admin/monitor internal/sqlerr`
+	lockkeepertest internal/test internal/memredis adapters/goredisconn adapters/rueidisconn internal/store
+	internal/lock/core internal/flushstate internal/redis/script internal/admin/monitor internal/sqlerr`
 
 // clitest may be imported only by tests. It lives under cmd because it needs the packages there.
 const clitest = "cmd/lockkeeper/internal/clitest"
