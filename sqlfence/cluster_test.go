@@ -113,3 +113,35 @@ func TestWriteUpdatesFenceRowUnlessServerIsStandalone(t *testing.T) {
 		})
 	}
 }
+
+// When a write on another Galera node aborts an idle transaction, its next statement fails, whatever that is. Later
+// statements run in autocommit mode, and COMMIT succeeds.
+func TestWriteFailsIfClusterCheckReportsRollback(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		message    string
+		isRollback bool
+	}{
+		"Galera conflict":        {message: "Error 1213 (40001): Deadlock found", isRollback: true},
+		"interrupted":            {message: "Error 1317 (70100): Query execution was interrupted", isRollback: true},
+		"proxy lost its backend": {message: "Error 2013 (HY000): Lost connection", isRollback: true},
+		"proxy refuses SHOW":     {message: "Error 1148 (42000): not allowed"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := &fakeMySQL{showErr: errors.New(tt.message), execResults: []driver.Result{driver.RowsAffected(1)}}
+			db := sql.OpenDB(server)
+			defer func() { _ = db.Close() }()
+			fences, err := New(db, MariaDB)
+			require.NoError(t, err)
+			claim := &Claim{store: fences, begin: sqltx.Plain(db), resource: "r", fence: 7, owner: "me"}
+
+			err = claim.Write(t.Context(), func(context.Context, *sql.Tx) error { return nil })
+
+			if tt.isRollback {
+				assert.ErrorIs(t, err, server.showErr)
+			} else {
+				assert.NoError(t, err)
+			}
+		})
+	}
+}

@@ -2,6 +2,7 @@ package sqlfence_test
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"sync"
@@ -29,6 +30,29 @@ func TestGaleraFencesAcrossNodes(t *testing.T) {
 
 	t.Run("first use", func(t *testing.T) { testConcurrentFirstUse(t, nodes) })
 	t.Run("no lost update", func(t *testing.T) { testNoLostUpdateAcrossNodes(t, nodes) })
+	t.Run("aborted write", func(t *testing.T) { testWriteAbortedByOtherNode(t, nodes) })
+}
+
+// testWriteAbortedByOtherNode has the application update a row that an open write has already changed.
+func testWriteAbortedByOtherNode(t *testing.T, nodes []storetest.Database) {
+	db, app, observer := nodes[0].Open(t), nodes[1].Open(t), nodes[0].Open(t)
+	storetest.Exec(t, db, "CREATE TABLE totals (id int PRIMARY KEY, n int)")
+	storetest.Exec(t, db, "INSERT INTO totals VALUES (1, 0)")
+	claim, err := nodes[0].NewFenceStore(t, db).Claim(t.Context(), "totals", storetest.NewHolder(1))
+	require.NoError(t, err)
+	for _, pool := range []*sql.DB{app, observer} {
+		pool.SetMaxOpenConns(1)
+		storetest.Exec(t, pool, "SET wsrep_sync_wait = 7")
+	}
+
+	err = claim.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, "UPDATE totals SET n = n + 1")
+		storetest.Exec(t, app, "UPDATE totals SET n = n + 100")
+		assert.Equal(t, storetest.QueryValue[int](t, observer, "SELECT n FROM totals"), 100)
+		return err
+	})
+
+	assert.Error(t, err)
 }
 
 // testConcurrentFirstUse creates the table, the database identity and the resource rows on all nodes concurrently.

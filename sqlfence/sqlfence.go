@@ -291,7 +291,11 @@ func (c *Claim) Check(ctx context.Context, tx *sql.Tx) error {
 }
 
 func (c *Claim) check(ctx context.Context, tx *sql.Tx) error {
-	touches := c.store.touches(ctx, tx)
+	touches, err := c.store.touches(ctx, tx)
+	if err != nil {
+		return err
+	}
+
 	if touches {
 		if touched, err := c.touch(ctx, tx); touched || err != nil {
 			return err
@@ -395,6 +399,16 @@ func isPassing(err error) bool {
 		hasNumber(err, "1213", "1205", "1020") ||
 		// Refused at the commit by Group Replication, by the server or by its plugin.
 		hasNumber(err, "1180", "3101")
+}
+
+// mayHaveRolledBack reports whether a MySQL or MariaDB error can mean that the transaction is gone although the
+// connection still works. Later statements would then run in autocommit mode, and COMMIT would succeed.
+func mayHaveRolledBack(err error) bool {
+	return isPassing(err) ||
+		// The Galera node isn't ready, or the statement was interrupted.
+		hasNumber(err, "1047", "1317") ||
+		// A proxy has lost its connection to the server.
+		hasNumber(err, "1053", "1927", "2006", "2013")
 }
 
 // isCreated reports whether another process has created the table at the same time. PostgreSQL returns

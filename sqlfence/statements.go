@@ -255,9 +255,10 @@ type answer struct {
 const answerLasts = time.Second
 
 // touches reports whether a write has to touch the row. It does, unless the server has said that it is alone.
-func (s *Store) touches(ctx context.Context, tx *sql.Tx) bool {
+// A proxy may refuse the query, so an error is only returned if the transaction may not have survived it.
+func (s *Store) touches(ctx context.Context, tx *sql.Tx) (bool, error) {
 	if s.sql.cluster == "" {
-		return s.sql.touch != ""
+		return s.sql.touch != "", nil
 	}
 
 	last := s.answer.Load()
@@ -265,11 +266,15 @@ func (s *Store) touches(ctx context.Context, tx *sql.Tx) bool {
 		last = &answer{at: time.Now()}
 		var name, value string
 		err := tx.QueryRowContext(ctx, s.sql.cluster).Scan(&name, &value)
+		if err != nil && mayHaveRolledBack(err) {
+			return false, err
+		}
+
 		last.alone = errors.Is(err, sql.ErrNoRows)
 		s.answer.Store(last)
 	}
 
-	return !last.alone
+	return !last.alone, nil
 }
 
 // touch touches the row if it has the claim's pair. It returns false if that is unknown.
