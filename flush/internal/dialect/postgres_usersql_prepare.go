@@ -27,6 +27,9 @@ func (b *postgresBinding) bindCasts(ctx context.Context, tx preparer, i int) (st
 	if err := search.tryCasts(ctx); err != nil {
 		return "", err
 	}
+	if err := search.widenCasts(ctx, b.casts[i]); err != nil {
+		return "", err
+	}
 	b.casts[i] = search.casts
 	if _, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts"); err != nil {
 		return "", err
