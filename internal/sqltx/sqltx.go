@@ -5,18 +5,41 @@ import (
 	"database/sql"
 )
 
-// A Beginner starts transactions. Unless it fails, the caller must call end, which rolls back a transaction that hasn't
-// committed and releases its connection.
-type Beginner func(ctx context.Context, opts *sql.TxOptions) (tx *sql.Tx, end func(), err error)
+// An Outcome says how to end a transaction.
+type Outcome int
+
+// The outcomes of a transaction.
+const (
+	Rollback Outcome = iota
+	Commit
+)
+
+// Apply commits tx or rolls it back.
+func (o Outcome) Apply(tx *sql.Tx) error {
+	if o == Commit {
+		return tx.Commit()
+	}
+	return tx.Rollback()
+}
+
+// An EndFunc ends a transaction and releases its connection.
+type EndFunc func(Outcome) error
+
+// Rollback ends the transaction without committing. It ignores errors, because the server also rolls back if the
+// connection has failed.
+func (end EndFunc) Rollback() { _ = end(Rollback) }
+
+// A Beginner starts transactions. Unless it fails, the caller must call end exactly once.
+type Beginner func(ctx context.Context, opts *sql.TxOptions) (tx *sql.Tx, end EndFunc, err error)
 
 // Plain returns a Beginner for ordinary transactions on pool.
 func Plain(pool *sql.DB) Beginner {
-	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, func(), error) {
+	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, EndFunc, error) {
 		tx, err := pool.BeginTx(ctx, opts)
 		if err != nil {
 			return nil, nil, err
 		}
-		return tx, func() { _ = tx.Rollback() }, nil
+		return tx, func(o Outcome) error { return o.Apply(tx) }, nil
 	}
 }
 
@@ -26,12 +49,18 @@ func (begin Beginner) Run(ctx context.Context, opts *sql.TxOptions, f func(tx *s
 	if err != nil {
 		return err
 	}
-	defer end()
+	isCommitting := false
+	defer func() {
+		if !isCommitting {
+			end.Rollback()
+		}
+	}()
 
 	if err := f(tx); err != nil {
 		return err
 	}
-	return tx.Commit()
+	isCommitting = true
+	return end(Commit)
 }
 
 type beginnerKey struct{}

@@ -107,7 +107,7 @@ func (db *DB) findMissingParentKeys(ctx context.Context, pool *sql.DB, t *Table,
 	if err != nil {
 		return nil, err
 	}
-	defer end() // it has only read
+	defer end.Rollback() // it has only read
 	return db.findMissing(ctx, tx, t, missing)
 }
 
@@ -288,7 +288,7 @@ func (t *parentTrial) runTransaction(ctx context.Context, pool *sql.DB) error {
 	if err != nil {
 		return err
 	}
-	defer end() // a connection that fails here is closed, which undoes the rows too
+	defer end.Rollback() // a connection that fails here is closed, which undoes the rows too
 	if err := t.db.setUpTrial(ctx, tx, t.table); err != nil {
 		return err
 	}

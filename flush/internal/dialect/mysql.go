@@ -75,7 +75,8 @@ var mysqlFacts = facts{
 	// go-sql-driver/mysql reports this for a value above max_allowed_packet.
 	unsendableMessage: "packet for query is too large",
 
-	hasTimeoutsQuery: mysqlHasTimeoutsQuery,
+	hasTimeoutsQuery:  mysqlHasTimeoutsQuery,
+	endIgnoresContext: true,
 
 	// In both queries, highRowLimit keeps the session's sql_select_limit from truncating the result.
 	agesQuery: `SELECT TABLE_NAME, TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) FROM information_schema.TABLES

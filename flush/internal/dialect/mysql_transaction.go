@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqltx"
 )
 
 // mysqlLockWait limits how long a statement waits for a row lock if it can't have a timeout of its own: a write on
@@ -34,7 +36,7 @@ const (
 // returns to the pool only if its own timeouts have been restored.
 func (mysql) beginWithTimeouts(
 	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, lockWait time.Duration,
-) (*sql.Tx, func(), error) {
+) (*sql.Tx, sqltx.EndFunc, error) {
 	conn, err := pool.Conn(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -52,19 +54,18 @@ func (mysql) beginWithTimeouts(
 		return nil, nil, err
 	}
 
-	end := func() {
-		_ = tx.Rollback()
-		if ctx.Err() != nil {
-			// database/sql may be rolling back in the background, and an unresponsive server can delay that for
-			// minutes. The connection is closed afterward, so don't wait for it.
-			go discardConn(conn)
-			return
+	end := func(outcome sqltx.Outcome) error {
+		endErr := outcome.Apply(tx)
+		if ctx.Err() != nil { // database/sql may be rolling back in the background
+			discardConn(conn)
+			return endErr
 		}
 		if _, err := conn.ExecContext(ctx, mysqlRestoreTimeouts); err != nil {
 			discardConn(conn)
-			return
+			return endErr
 		}
 		_ = conn.Close()
+		return endErr
 	}
 	return tx, end, nil
 }

@@ -18,7 +18,7 @@ var postgresHasIdleTimeout = fmt.Sprintf(
 // needs no privilege, and works behind a pooler.
 func (postgres) beginWithTimeouts(
 	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, _ time.Duration,
-) (*sql.Tx, func(), error) {
+) (*sql.Tx, sqltx.EndFunc, error) {
 	tx, end, err := sqltx.Plain(pool)(ctx, opts)
 	if err != nil {
 		return nil, nil, err
@@ -27,7 +27,7 @@ func (postgres) beginWithTimeouts(
 	text := fmt.Sprintf("SELECT set_config('idle_in_transaction_session_timeout', '%d', true) WHERE NOT (%s)",
 		IdleTimeout.Milliseconds(), postgresHasIdleTimeout)
 	if err := setTimeouts(ctx, tx, text); err != nil {
-		end()
+		end.Rollback()
 		return nil, nil, err
 	}
 	return tx, end, nil

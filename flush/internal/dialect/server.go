@@ -174,7 +174,7 @@ type serverLocks interface {
 	// lockWait. Only a database with facts.hasTimeoutsQuery needs it.
 	beginWithTimeouts(
 		ctx context.Context, pool *sql.DB, opts *sql.TxOptions, lockWait time.Duration,
-	) (tx *sql.Tx, end func(), err error)
+	) (tx *sql.Tx, end sqltx.EndFunc, err error)
 
 	// limitWaits applies facts.settingsSQL, and sets the transaction's lock timeout. 0 means as short as
 	// possible. It does nothing on a database without per-transaction settings, where any timeouts are set
@@ -271,6 +271,7 @@ type facts struct {
 	hasOneWriter        bool // a statement that could write waits for every other transaction that writes
 	namesNoConstraint   bool // a foreign key violation doesn't name the constraint
 	readsUncommitted    bool // READ UNCOMMITTED shows the rows that open transactions have inserted
+	endIgnoresContext   bool // the driver waits indefinitely for the response to COMMIT or ROLLBACK
 
 	hasTimeoutsQuery  string // selects whether the session has short timeouts; "" if the database has none
 	writersQuery      string // lists the open transactions that have written to a table
@@ -317,7 +318,7 @@ func (defaults) checkPrivileges(context.Context, Queryer, string) error   { retu
 
 func (defaults) beginWithTimeouts(
 	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, _ time.Duration,
-) (*sql.Tx, func(), error) {
+) (*sql.Tx, sqltx.EndFunc, error) {
 	return sqltx.Plain(pool)(ctx, opts)
 }
 

@@ -39,20 +39,63 @@ func (db *DB) InTransaction(ctx context.Context, pool *sql.DB, f func(tx *sql.Tx
 // Beginner returns the function that starts the flush's transactions. Their timeouts allow a statement to wait for a
 // row lock for at least lockWait. If a proxy refuses the timeouts, the transaction runs without them.
 func (db *DB) Beginner(pool *sql.DB, lockWait time.Duration) sqltx.Beginner {
-	beginPlain := sqltx.Plain(pool)
-	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, func(), error) {
-		if !db.needsTimeouts(ctx, pool) {
-			return beginPlain(ctx, opts)
-		}
-
-		tx, end, err := db.server.beginWithTimeouts(ctx, pool, opts, lockWait)
-		if !errors.Is(err, errTimeoutsNotSet) {
+	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, sqltx.EndFunc, error) {
+		tx, end, err := db.begin(ctx, pool, opts, lockWait)
+		if err != nil || !db.server.facts().endIgnoresContext {
 			return tx, end, err
 		}
-		if wasRefused := sqlerr.Code(err) != ""; wasRefused {
-			db.sessions.Store(&sessionCheck{at: time.Now(), needsTimeouts: false})
-		}
+		return tx, endWithTimeout(ctx, pool, tx, end), nil
+	}
+}
+
+func (db *DB) begin(
+	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, lockWait time.Duration,
+) (*sql.Tx, sqltx.EndFunc, error) {
+	beginPlain := sqltx.Plain(pool)
+	if !db.needsTimeouts(ctx, pool) {
 		return beginPlain(ctx, opts)
+	}
+
+	tx, end, err := db.server.beginWithTimeouts(ctx, pool, opts, lockWait)
+	if !errors.Is(err, errTimeoutsNotSet) {
+		return tx, end, err
+	}
+	if wasRefused := sqlerr.Code(err) != ""; wasRefused {
+		db.sessions.Store(&sessionCheck{at: time.Now(), needsTimeouts: false})
+	}
+	return beginPlain(ctx, opts)
+}
+
+// endWithTimeout stops waiting for end when ctx is canceled, or after IdleTimeout. A commit may still succeed later.
+//
+// The driver's call can't be interrupted, so it keeps its goroutine and connection until the server responds or the
+// connection breaks. A pool can't afford that for its last connection, which therefore first sends COMMIT as an
+// ordinary statement. That costs a round trip, but the driver closes the connection if it times out.
+func endWithTimeout(ctx context.Context, pool *sql.DB, tx *sql.Tx, end sqltx.EndFunc) sqltx.EndFunc {
+	return func(outcome sqltx.Outcome) error {
+		ctx, cancel := context.WithTimeout(ctx, IdleTimeout)
+		defer cancel()
+
+		stats := pool.Stats()
+		isLastConn := stats.InUse == stats.MaxOpenConnections
+		result := make(chan error, 1)
+		go func() {
+			if outcome == sqltx.Commit && isLastConn {
+				if _, err := tx.ExecContext(ctx, "COMMIT"); err != nil {
+					end.Rollback()
+					result <- err
+					return
+				}
+			}
+			result <- end(outcome)
+		}()
+
+		select {
+		case err := <-result:
+			return err
+		case <-ctx.Done():
+			return fmt.Errorf("the database has not confirmed the end of the transaction: %w", ctx.Err())
+		}
 	}
 }
 

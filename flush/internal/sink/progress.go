@@ -37,18 +37,21 @@ func (w *Writer) markProcessed(ctx context.Context, tx *sql.Tx, changes []batch.
 
 // recordProgress updates Lockkeeper's own tables after the rows have been written.
 func (w *Writer) recordProgress(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	// User code that wraps the Writer (a flush.Term) can split a batch into several transactions, which share one step.
+	// If the previous one moved the commit number from 41 (Known) to 42 (Next), this one moves it from 42 to 43.
+	if step := TxOptionsFrom(ctx).Step; step != nil && step.IsCommitted {
+		step.Known = step.Next.Commit
+		step.Next.Commit++
+		step.IsCommitted = false
+	}
+
 	if err := w.parkEntries(ctx, tx, changes); err != nil {
 		return ownTablesError(err)
 	}
-
-	// advanceCheckpoint runs even if recording fails, because it also clears Step.IsCommitted. A flag left over from an
-	// earlier transaction of the batch would make this one look committed.
-	recordErr := w.recordJSONFields(ctx, tx, changes)
-	checkpointErr := w.advanceCheckpoint(ctx, tx)
-	if recordErr != nil {
-		return recordErr
+	if err := w.recordJSONFields(ctx, tx, changes); err != nil {
+		return err
 	}
-	return checkpointErr
+	return w.advanceCheckpoint(ctx, tx)
 }
 
 // recordJSONFields stores a hint for loading the tables back into an empty Redis. A column that is mapped to "data.sku"
@@ -81,14 +84,6 @@ func (w *Writer) advanceCheckpoint(ctx context.Context, tx *sql.Tx) error {
 	step := TxOptionsFrom(ctx).Step
 	if step == nil {
 		return nil
-	}
-
-	// User code that wraps the Writer (a flush.Term) can split a batch into several transactions, which share one step.
-	// If the previous one moved the commit number from 41 (Known) to 42 (Next), this one moves it from 42 to 43.
-	if step.IsCommitted {
-		step.Known = step.Next.Commit
-		step.Next.Commit++
-		step.IsCommitted = false
 	}
 
 	if err := w.SQL.Tables.AdvanceCheckpoint(ctx, tx, w.Job, step.Known, step.Next); err != nil {

@@ -92,7 +92,7 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*s
 }
 
 // beginFenced starts a transaction of the job's claim, with timeouts that let its first change wait as planned.
-func (s *SQL) beginFenced(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, func(), error) {
+func (s *SQL) beginFenced(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, sqltx.EndFunc, error) {
 	begin := s.Tables.Beginner(s.DB, TxOptionsFrom(ctx).FirstLockTimeout)
 	return begin(ctx, opts)
 }
