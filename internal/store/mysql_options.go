@@ -27,18 +27,14 @@ type mysqlOptions struct {
 
 // readMySQL reads a URL of MySQL or MariaDB.
 func readMySQL(parts urlParts) (*server, error) {
-	if err := parts.options.checkRepeats(); err != nil {
-		return nil, err
-	}
-
+	errs := parts.options.checkRepeats()
 	o := mysqlOptions{verifiesInJDBC: verifiesInJDBC(parts)}
 	for _, given := range parts.options {
-		if err := o.add(given); err != nil {
-			return nil, err
-		}
+		errs = append(errs, o.add(given))
 	}
 
-	if err := o.completeTLS(); err != nil {
+	errs = append(errs, o.completeTLS())
+	if err := joinOptionErrors(errs); err != nil {
 		return nil, err
 	}
 
@@ -110,7 +106,7 @@ func (o *mysqlOptions) add(given option) (err error) {
 		}
 	case "socket", "unixsocket", "socketpath":
 		o.socket = strings.Trim(given.value, "()")
-	case "charset", "encoding", "characterencoding":
+	case "charset", "encoding", "characterencoding", "charactersetresults":
 		return given.checkUTF8()
 	case "timeout", "connecttimeout":
 		o.connectTimeout, err = parseTimeout(given)
@@ -119,7 +115,7 @@ func (o *mysqlOptions) add(given option) (err error) {
 	case "writetimeout":
 		o.writeTimeout, err = parseTimeout(given)
 	case "loc", "timezone", "servertimezone", "connectiontimezone":
-		if !slices.Contains([]string{"UTC", "Z", "+00:00"}, strings.ToUpper(strings.Trim(given.value, "'"))) {
+		if !slices.Contains([]string{"UTC", "GMT", "Z", "+00:00"}, strings.ToUpper(strings.Trim(given.value, "'"))) {
 			return given.refuse("must be UTC, which flush jobs use for all times: remove it, and set stored_in on columns in another time zone")
 		}
 	default:

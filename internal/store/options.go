@@ -2,9 +2,11 @@ package store
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -40,7 +42,7 @@ func (o option) checkUTF8() error {
 }
 
 // isForApplication reports whether the option only tunes the pool or the driver of the application whose URL this is.
-// Lockkeeper has its own, so it leaves such an option aside. None of them is about security or about the data.
+// Lockkeeper has its own, so it leaves such an option aside. None of them affects its security or the data that it writes.
 func (o option) isForApplication() bool {
 	return slices.Contains([]string{
 		"connectionlimit", "pooltimeout", "maxconnectionlifetime", "maxidleconnectionlifetime", "statementcachesize", // Prisma
@@ -49,18 +51,86 @@ func (o option) isForApplication() bool {
 		"preparethreshold", "autoreconnect", "useunicode", "rewritebatchedinserts", "rewritebatchedstatements", // JDBC
 		"poolmaxconns", "poolminconns", "poolmaxconnlifetime", "poolmaxconnidletime", "poolhealthcheckperiod", // pgxpool
 		"parsetime", "interpolateparams", "multistatements", "uselibpqcompat", // the drivers of Go and Node.js
+
+		// JDBC: how the driver converts Java values and reports results
+		"zerodatetimebehavior", "tinyint1isbit", "transformedbitisboolean", "yearisdatetype", "nodatetimestringsync",
+		"uselegacydatetimecode", "usejdbccomplianttimezoneshift", "jdbccomplianttruncation", "useaffectedrows", "stringtype",
+		// JDBC: metadata
+		"nullcatalogmeanscurrent", "nulldatabasemeanscurrent", "nullnamepatternmatchesall", "databaseterm", "remarks",
+		"useinformationschema", "useoldaliasmetadatabehavior", "usemysqlmetadata", "noaccesstoprocedurebodies",
+		// JDBC: statements and caches
+		"allowmultiqueries", "useserverprepstmts", "cacheprepstmts", "prepstmtcachesize", "prepstmtcachesqllimit",
+		"cachecallablestmts", "cacheresultsetmetadata", "cacheserverconfiguration", "usebulkstmts", "usecursorfetch",
+		"defaultfetchsize", "defaultrowfetchsize", "uselocalsessionstate", "uselocaltransactionstate", "elidesetautocommits",
+		"alwayssendsetisolation",
+		// JDBC: connections and logging
+		"autoreconnectforpools", "failoverreadonly", "maxreconnects", "initialtimeout", "tcpkeepalive", "tcpnodelay",
+		"usecompression", "pinglobaltxtophysicalconnection", "permitmysqlscheme", "maintaintimestats", "logger", "profilesql",
+		// JDBC: features that Lockkeeper never uses
+		"allowloadlocalinfile", "allowlocalinfile", "allowurlinlocalinfile", "autodeserialize",
 	}, o.key())
 }
 
 // An optionError says why an option is refused. It never has the value.
-type optionError struct{ name, why string }
+type optionError struct {
+	name string
+	why  string // empty if the option is unknown
+}
 
-func (e *optionError) Error() string { return fmt.Sprintf("the option %q %s", e.name, e.why) }
+func (e *optionError) Error() string { return optionErrors{*e}.Error() }
 
 func (o option) refuse(why string) error { return &optionError{o.name, why} }
 
-func (o option) refuseUnknown() error {
-	return o.refuse("is unknown or unsupported: see docs/reference/databases.md#connect")
+func (o option) refuseUnknown() error { return &optionError{name: o.name} }
+
+// joinOptionErrors turns the errors for a URL's options into one, so that a single edit can fix them all. It ignores nil
+// errors, and returns nil if there are no others. An error that isn't about an option takes precedence.
+func joinOptionErrors(errs []error) error {
+	var joined optionErrors
+	for _, err := range errs {
+		if err == nil {
+			continue
+		}
+
+		var refused *optionError
+		if !errors.As(err, &refused) {
+			return err
+		}
+
+		if !slices.Contains(joined, *refused) {
+			joined = append(joined, *refused)
+		}
+	}
+
+	if len(joined) == 0 {
+		return nil
+	}
+
+	return joined
+}
+
+// optionErrors lists the rejected options of a URL.
+type optionErrors []optionError
+
+func (list optionErrors) Error() string {
+	var messages, unknown []string
+	for _, e := range list {
+		if e.why == "" {
+			unknown = append(unknown, strconv.Quote(e.name))
+		} else {
+			messages = append(messages, fmt.Sprintf("the option %q %s", e.name, e.why))
+		}
+	}
+
+	const advice = "unknown or unsupported: see docs/reference/databases.md#connect"
+	switch {
+	case len(unknown) == 1:
+		messages = append(messages, "the option "+unknown[0]+" is "+advice)
+	case len(unknown) > 1:
+		messages = append(messages, "the options "+strings.Join(unknown, ", ")+" are "+advice)
+	}
+
+	return strings.Join(messages, "; ")
 }
 
 // options are those of a URL, in their order.
@@ -90,24 +160,24 @@ func (list options) with(changes ...option) options {
 	return list
 }
 
-// checkRepeats refuses an option with two values, one of which would be ignored.
-func (list options) checkRepeats() error {
+// checkRepeats refuses each option with two values, one of which would be ignored.
+func (list options) checkRepeats() (errs []error) {
 	values := make(map[string]string)
 	for _, o := range list {
 		if first, isRepeated := values[o.key()]; isRepeated && first != o.value {
-			return o.refuse("is set twice with different values")
+			errs = append(errs, o.refuse("is set twice with different values"))
 		}
 
 		values[o.key()] = o.value
 	}
 
-	return nil
+	return errs
 }
 
 // mayBeInPassword reports whether the name of an option may be a piece of a password with a ? or an & in it.
 func (list options) mayBeInPassword(name string) bool {
 	at := slices.IndexFunc(list, func(o option) bool { return o.name == name })
-	password := slices.IndexFunc(list, func(o option) bool { return strings.HasSuffix(o.name, "password") })
+	password := slices.IndexFunc(list, func(o option) bool { return strings.HasSuffix(o.key(), "password") })
 	followsPassword := password >= 0 && at > password && list[at].value == ""
 	return followsPassword || slices.ContainsFunc(list[max(at, 0):], func(o option) bool { return o.name != "user" && strings.Contains(o.name+o.value, "@") })
 }

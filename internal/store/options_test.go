@@ -101,6 +101,51 @@ func TestParseRejectsInvalidOptions(t *testing.T) {
 	}
 }
 
+func TestParseIgnoresJDBCDriverOptions(t *testing.T) {
+	requireParse(t, "jdbc:mysql://u@h/db?useUnicode=true&characterEncoding=utf8&zeroDateTimeBehavior=convertToNull"+
+		"&allowMultiQueries=true&nullCatalogMeansCurrent=true&tinyInt1isBit=false&cachePrepStmts=true"+
+		"&useJDBCCompliantTimezoneShift=true&useLegacyDatetimeCode=false&failOverReadOnly=false&serverTimezone=GMT")
+}
+
+func TestParseNamesAllRejectedOptions(t *testing.T) {
+	for name, tt := range map[string]struct {
+		url  string
+		want []string
+	}{
+		"MySQL": {
+			url: "jdbc:mysql://u@h/db?socketFactory=x&serverTimezone=GMT%2B8&trustCertificateKeyStorePassword=secret&sslCert=c",
+			want: []string{`"serverTimezone" must be UTC`, "together with ssl-key",
+				`the options "socketFactory", "trustCertificateKeyStorePassword" are unknown`},
+		},
+		"PostgreSQL": {
+			url:  "jdbc:postgresql://u@h/db?sslfactory=x&charset=latin1&sslcrl=x&connect_timeout=secret",
+			want: []string{`"charset" must be UTF-8`, `"sslfactory", "sslcrl" are unknown`, `"connect_timeout" has an invalid value`},
+		},
+		"repeated options": {
+			url:  "mysql://u@h/db?timeout=1&timeout=2&x=1&x=1",
+			want: []string{`"timeout" is set twice`, `the option "x" is unknown`},
+		},
+		"later option is part of the password": {
+			url:  "mysql://u@h/db?x=1&password=a&secret",
+			want: []string{"may be part of the password"},
+		},
+		"later option is part of a key store password": {
+			url:  "mysql://u@h/db?keyStorePassword=a&secret",
+			want: []string{"may be part of the password"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := store.Parse(tt.url)
+
+			require.ErrorIs(t, err, store.ErrURL)
+			for _, want := range tt.want {
+				assert.ErrorContains(t, err, want)
+			}
+			assert.NotContains(t, err.Error(), "secret")
+		})
+	}
+}
+
 func TestIgnoredVariablesAreNamed(t *testing.T) {
 	t.Setenv("PGGSSENCMODE", "disable")
 	t.Setenv("PGSSLCRL", "revoked.pem")
@@ -167,6 +212,23 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 		assertOpenFails(t, base+"?sslmode=verify-full&sslrootcert=/no/ca.pem", "/no/ca.pem: no such file")
 	})
 
+	// pgJDBC ignores the case of these values: see SslMode.of in its source.
+	t.Run("TLS options in any letter case", func(t *testing.T) {
+		for _, query := range []string{
+			"ssl=TRUE", "ssl=True", "SSL=true", "sslmode=VERIFY-FULL", "sslMode=Verify-CA", "sslaccept=STRICT",
+			"sslRootCert=" + otherCA, "ssl=true&sslMode=require",
+		} {
+			assertOpenFails(t, "jdbc:"+base+"?"+query, "the server's certificate is not trusted")
+		}
+
+		assertQuery(t, "jdbc:"+base+"?ssl=TRUE&sslmode=REQUIRE", tlsVersion, "TLSv1.3")
+		assertQuery(t, base+"?ssl=TRUE&gssEncMode=DISABLE&ssl_min_protocol_version=tlsv1.3", tlsVersion, "TLSv1.3")
+		assertOpenFails(t, base+"?channelBinding=REQUIRE", "requires TLS and SCRAM authentication")
+
+		withoutTLS := editURL(t, sqltest.Shared(t, sqltest.Postgres).NewDatabase(t), setQuery("sslnegotiation=DIRECT"))
+		assertOpenFails(t, withoutTLS, "failed to connect")
+	})
+
 	t.Run("channel binding", func(t *testing.T) {
 		withPassword := strings.Replace(base, "lockkeeper@", "guarded:p%20w@", 1)
 		assertQuery(t, withPassword+"?sslmode=require&channel_binding=require", tlsVersion, "TLSv1.3")
@@ -207,6 +269,8 @@ func TestMySQLOptionsTakeEffect(t *testing.T) {
 	const untrusted = "specify its CA certificate with ssl-ca=FILE (see docs/"
 	assertOpenFails(t, base+"?ssl-mode=VERIFY_CA", untrusted)
 	assertOpenFails(t, base+"?sslaccept=strict", untrusted)
+	assertOpenFails(t, base+"?SSL=TRUE", untrusted)
+	assertOpenFails(t, base+"?useSSL=True&verifyServerCertificate=TRUE", untrusted)
 	assertOpenFails(t, base+"?ssl-mode=REQUIRED&ssl-ca="+otherCA, untrusted)
 	assertOpenFails(t, base+"?ssl-ca=/no/ca.pem", "/no/ca.pem: no such file")
 	assertOpenFails(t, base+"?socket=/no/socket", "no such socket")

@@ -36,34 +36,31 @@ const hostTimeout = 5 * time.Second
 
 // readPostgres lets pgx read a URL, after it has translated the options that libpq does not have.
 func readPostgres(parts urlParts) (*server, error) {
-	if err := parts.options.checkRepeats(); err != nil {
-		return nil, err
-	}
-
+	errs := parts.options.checkRepeats()
 	o := postgresOptions{limits: make(map[string]string)}
-	if parts.isJDBC && parts.options.get("ssl") == "true" && parts.options.get("sslmode") == "" {
+	enablesSSL := func(given option) bool { return given.key() == "ssl" && strings.EqualFold(given.value, "true") }
+	if parts.isJDBC && slices.ContainsFunc(parts.options, enablesSSL) && parts.options.get("sslmode") == "" {
 		// Unlike libpq, that driver then checks the certificate: https://jdbc.postgresql.org/documentation/ssl/
 		parts.options = parts.options.with(option{"sslmode", "verify-full"})
 	}
 
 	for _, given := range parts.options {
-		if err := o.add(given); err != nil {
-			return nil, err
-		}
+		errs = append(errs, o.add(given))
 	}
 
 	o.head = "postgres://" + url.User(parts.user).String() + "@" + withDefaultPort(parts) + "/" + url.PathEscape(parts.name)
 	cfg, err := pgx.ParseConfig(o.head + o.forDriver.with(noFiles...).query())
 	if err != nil {
-		return nil, o.findMistake()
+		errs = append(errs, o.findMistakes()...)
+		return nil, cmp.Or(joinOptionErrors(errs), errors.New("invalid host or port ("+escapeHint+")"))
 	}
 
 	for _, given := range o.forDriver {
-		// pgx takes an option that it does not know for a setting of the session, and a pooler may ignore that.
-		_, isUnknown := cfg.RuntimeParams[given.name]
-		if isUnknown && !slices.Contains([]string{"application_name", "options", "timezone"}, given.name) {
-			return nil, given.refuseUnknown()
-		}
+		errs = append(errs, checkKnownToDriver(cfg, given))
+	}
+
+	if err := joinOptionErrors(errs); err != nil {
+		return nil, err
 	}
 
 	s := &server{
@@ -72,6 +69,17 @@ func readPostgres(parts urlParts) (*server, error) {
 	}
 	s.connectTime = cmp.Or(cfg.ConnectTimeout, hostTimeout) * time.Duration(len(s.addresses))
 	return s, nil
+}
+
+// checkKnownToDriver rejects an option that pgx doesn't know. It would send that as a session setting, which a pooler
+// may ignore.
+func checkKnownToDriver(cfg *pgx.ConnConfig, given option) error {
+	_, isSetting := cfg.RuntimeParams[given.name]
+	if isSetting && !slices.Contains([]string{"application_name", "options", "timezone"}, given.name) {
+		return given.refuseUnknown()
+	}
+
+	return nil
 }
 
 // withDefaultPort returns the hosts of a URL. One that has a user, a host and a database is complete, so PGPORT must not
@@ -104,21 +112,25 @@ func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
-// findMistake says why pgx refuses a URL. The error of pgx would repeat the URL, any part of which can be a piece of a
-// password, so findMistake shows pgx one option at a time.
-func (o *postgresOptions) findMistake() error {
+// findMistakes says why pgx refuses a URL. The error of pgx would repeat the URL, any part of which can be a piece of a
+// password, so findMistakes shows pgx one option at a time.
+func (o *postgresOptions) findMistakes() (errs []error) {
 	service := slices.DeleteFunc(slices.Clone(o.forDriver), func(given option) bool { return !strings.HasPrefix(given.name, "service") })
 	if _, err := pgx.ParseConfig("postgres://" + service.with(noFiles...).query()); err != nil {
-		return errors.New("invalid service definition or environment variable such as PGSSLMODE (" + causeOf(err) + ")")
+		return []error{errors.New("invalid service definition or environment variable such as PGSSLMODE (" + causeOf(err) + ")")}
 	}
 
 	for _, given := range o.forDriver.without("host", "port", "service") {
-		if _, err := pgx.ParseConfig("postgres://" + options{given}.with(noFiles...).query()); err != nil {
-			return given.refuse("has an invalid value")
+		cfg, err := pgx.ParseConfig("postgres://" + options{given}.with(noFiles...).query())
+		if err != nil {
+			errs = append(errs, given.refuse("has an invalid value"))
+			continue
 		}
+
+		errs = append(errs, checkKnownToDriver(cfg, given))
 	}
 
-	return errors.New("invalid host or port (" + escapeHint + ")")
+	return errs
 }
 
 // causeOf returns an error of pgx.ParseConfig without the URL.
@@ -160,6 +172,12 @@ func (o *postgresOptions) add(given option) error {
 		o.pass(given.name, given.value)
 	case "ssl", "requiressl", "sslmode", "sslaccept", "gssencmode", "sslminprotocolversion":
 		return o.addSecurity(given)
+	case "sslrootcert", "sslcert", "sslkey":
+		o.pass(given.key(), given.value)
+	case "sslnegotiation", "sslcertmode", "sslsni":
+		o.pass(given.key(), strings.ToLower(given.value))
+	case "channelbinding":
+		o.pass("channel_binding", strings.ToLower(given.value))
 	default:
 		isSetting, err := o.addSetting(given)
 		if err != nil || isSetting || given.isForApplication() {
@@ -190,14 +208,14 @@ var sslModes = []string{"disable", "allow", "prefer", "require", "verify-ca", "v
 
 // addSecurity takes in an option for encryption. If several of them name a mode, the strictest counts.
 func (o *postgresOptions) addSecurity(given option) error {
-	mode := given.value
+	mode := strings.ToLower(given.value)
 	switch key := given.key(); {
 	case key == "gssencmode" && (mode == "disable" || mode == "prefer"):
 		return nil
 	case key == "gssencmode":
 		return given.refuse("requires GSSAPI encryption, which the driver does not support: use sslmode=verify-full instead")
-	case key == "sslminprotocolversion" && slices.Contains([]string{"TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"}, mode):
-		o.needsTLS13 = mode == "TLSv1.3" // Go accepts nothing before 1.2
+	case key == "sslminprotocolversion" && slices.Contains([]string{"tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"}, mode):
+		o.needsTLS13 = mode == "tlsv1.3" // Go accepts nothing before 1.2
 		return nil
 	case key == "sslminprotocolversion":
 		return given.refuse("must be one of TLSv1.2, TLSv1.3")

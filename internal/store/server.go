@@ -71,9 +71,10 @@ func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlPart
 	}
 
 	s, err := read(parts)
-	var refused *optionError
+	var refused optionErrors
+	mayBeInPassword := func(e optionError) bool { return given.mayBeInPassword(e.name) }
 	switch {
-	case errors.As(err, &refused) && given.mayBeInPassword(refused.name):
+	case errors.As(err, &refused) && slices.ContainsFunc(refused, mayBeInPassword):
 		return Database{}, fmt.Errorf("%w: invalid option (not shown, because it may be part of the password): check the options, and %s", ErrURL, escapeHint)
 	case refused != nil:
 		return Database{}, fmt.Errorf("%w: %w", ErrURL, err)
