@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -21,8 +22,14 @@ import (
 
 // explain adds the reason for a failed connection, and what to do.
 func (d Database) explain(err error) error {
-	return fmt.Errorf("database %s: %s: %w", d, d.reason(err), err)
+	return fmt.Errorf("database %s: %s: %w", d, d.reason(err), driverError{err})
 }
+
+// A driverError omits the nil error that pgx formats into its report of an unexpected message.
+type driverError struct{ error }
+
+func (e driverError) Error() string { return strings.ReplaceAll(e.error.Error(), ": %!w(<nil>)", "") }
+func (e driverError) Unwrap() error { return e.error }
 
 func (d Database) reason(err error) string {
 	const login = "authentication failed: check the username, the password and the hosts that the user may connect from"
@@ -40,7 +47,7 @@ func (d Database) reason(err error) string {
 			return "the server requires a client certificate: add sslcert=FILE&sslkey=FILE"
 		}
 
-		if mode := d.server.options.get("sslmode"); mode == "disable" {
+		if mode := d.server.postgres.forDriver.get("sslmode"); mode == "disable" {
 			return login + "; if the server requires TLS, use sslmode=require"
 		}
 
@@ -51,8 +58,12 @@ func (d Database) reason(err error) string {
 		return "no such database: check its name, or create it"
 	case "1044", "42501":
 		return "permission denied: grant the user access to the database"
-	case "53300", "1040", "1203", "1226":
+	case "53300", "1040":
 		return "the server has too many connections: raise its connection limit"
+	case "1203":
+		return "the user has too many connections: raise max_user_connections"
+	case "1226":
+		return "the user has reached a resource limit: raise it with ALTER USER"
 	case "57P03":
 		return "the server is starting or stopping: try again in a moment"
 	case "":
@@ -92,10 +103,10 @@ func poolerOutage(err error) string {
 }
 
 // IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
-// is starting or stopping, or has no free connection. The same goes for a pooler in front of it.
+// is starting or stopping, or has no free connection for this user. The same goes for a pooler in front of it.
 func IsDown(err error) bool {
 	switch sqlerr.Code(err) {
-	case "57P01", "57P03", "53300", "1040", "1053":
+	case "57P01", "57P03", "53300", "1040", "1053", "1203", "1226":
 		return true
 	case "":
 		isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
@@ -110,7 +121,6 @@ func IsDown(err error) bool {
 func (d Database) reasonOfNetwork(err error) string {
 	var (
 		unknown  *net.DNSError
-		noTLS    tls.RecordHeaderError
 		ofSystem syscall.Errno
 	)
 	text := err.Error()
@@ -137,13 +147,26 @@ func (d Database) reasonOfNetwork(err error) string {
 		return "the connection timed out: check the host, port and firewall rules"
 	case strings.Contains(text, "read only connection"): // from pgx, which may have tried TLS before
 		return "the database is read-only: connect to the primary, with default_transaction_read_only off"
-	case errors.As(err, &noTLS), errors.Is(err, mysql.ErrNoTLS), strings.Contains(text, "refused TLS"):
+	case strings.Contains(text, "refused TLS") && triedOnlyTLS(err): // pgx also mistakes another protocol for a refusal
+		return "the server did not accept TLS: check that the host and port belong to a PostgreSQL server; " +
+			"if so, enable TLS on the server, or disable it in the URL"
+	case errors.Is(err, mysql.ErrNoTLS):
 		return "the server does not support TLS, but the URL requires it: enable TLS on the server, or disable it in the URL"
 	case errors.As(err, &ofSystem):
 		return "the server can't be reached"
 	}
 
 	return "the connection failed: check that the host and port belong to a " + d.kind.String() + " server"
+}
+
+// triedOnlyTLS reports whether pgx failed to connect with settings that allow no unencrypted connection.
+func triedOnlyTLS(err error) bool {
+	var failed *pgconn.ConnectError
+	if !errors.As(err, &failed) || failed.Config.TLSConfig == nil {
+		return false
+	}
+
+	return !slices.ContainsFunc(failed.Config.Fallbacks, func(next *pgconn.FallbackConfig) bool { return next.TLSConfig == nil })
 }
 
 // tlsWords has the options for TLS of one kind of database, as a remedy names them.

@@ -266,7 +266,7 @@ func TestOpenExplainsServerErrors(t *testing.T) {
 			if database.IsMySQL() {
 				option = "tls=true"
 			}
-			want := "does not support TLS, but the URL requires it"
+			want := "enable TLS on the server, or disable it in the URL"
 			if kind == "MySQL" { // it generates a self-signed certificate
 				want = "certificate is not trusted"
 			}
