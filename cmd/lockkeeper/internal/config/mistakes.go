@@ -23,6 +23,14 @@ var misread = []mistake{
 	{regexp.MustCompile(`^[-\s]*[` + noBreakSpaces + `]|^[-\s]*[\w"']+:[` + noBreakSpaces + `]`), "unexpected non-breaking space; replace it with a regular space"},
 	{regexp.MustCompile(`^[-\s{]*["']?([a-z_]+)["']?:[^\s/:]`), "$1: a space is missing after the colon"},
 	{regexp.MustCompile(`^[-\s{]*[` + curlyQuotes + `]`), "unexpected curly quote; use \" instead"},
+	fullWidthColon,
+}
+
+// fullWidthColon is a key followed by U+FF1A, which Chinese and Japanese input methods produce. The key begins the line,
+// or follows a brace or comma outside quotes and comments.
+var fullWidthColon = mistake{
+	regexp.MustCompile(`^(?:[-\s]*|(?:[^#"']|"[^"]*"|'[^']*')*[{,]\s*)(?:[\pL\w]+|"[^"]*"|'[^']*')\s*：`),
+	"unexpected full-width colon (：); use an ASCII colon and a space instead",
 }
 
 // unreadable lists mistakes that cause YAML syntax errors.
@@ -114,6 +122,12 @@ func (r *reader) syntax(err error, strict *transcript) {
 		}
 	}
 
+	previous := r.previousLine(place.Line)
+	if hint := r.findHint(previous, []mistake{fullWidthColon}); hint != "" {
+		r.failAt(previous, 1, hint)
+		return
+	}
+
 	message := e.Message
 	for _, known := range syntaxErrors {
 		if strings.Contains(e.Message, known.match) {
@@ -127,6 +141,17 @@ func (r *reader) syntax(err error, strict *transcript) {
 	}
 
 	r.failAt(max(place.Line, 1), max(place.Column, 1), message)
+}
+
+// previousLine returns the last line before the given one that is neither blank nor a comment, or 0.
+func (r *reader) previousLine(line int) int {
+	for previous := min(line-1, len(r.lines)); previous > 0; previous-- {
+		if content := r.lines[previous-1]; gapLength(content) < len(content) {
+			return previous
+		}
+	}
+
+	return 0
 }
 
 // checkTypography rejects unquoted values that begin with a curly quote, or that begin or end with a non-breaking

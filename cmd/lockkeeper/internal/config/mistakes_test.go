@@ -1,10 +1,13 @@
 package config
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // Each error gives the position and the fix.
@@ -90,4 +93,41 @@ func TestParseScheduleExplainsCommonMistakes(t *testing.T) {
 		_, err := ParseSchedule([]byte(text), "x")
 		assert.NoError(t, err, text)
 	}
+}
+
+func TestParseLocatesFullWidthColon(t *testing.T) {
+	const file = `job: j
+
+# 注意, note：a comment
+interval: 1s
+mappings:
+  - keys: "a, b：{id}"
+    table: p
+    key: {id: int64}
+    columns:
+      m: {type: int64}
+      n: int64
+  - {keys: "q:{id}", table: q, key: {id: int64}, columns: {n: int64, o: {type: text}}}
+`
+	_, err := Parse([]byte(file), "x")
+	require.NoError(t, err)
+
+	for _, colon := range regexp.MustCompile(`(?m): |:$`).FindAllStringIndex(file, -1) {
+		before, after := file[:colon[0]], file[colon[1]:]
+		line := strings.Count(before, "\n") + 1
+		want := regexp.MustCompile(fmt.Sprintf(`x:%d:\d+: unexpected full-width colon`, line))
+		t.Run(fmt.Sprintf("line %d", line), func(t *testing.T) {
+			for _, typo := range []string{"：", "： "} {
+				_, err := Parse([]byte(before+typo+after), "x")
+
+				assert.True(t, want.MatchString(fmt.Sprint(err)), "the error must locate the colon", err)
+			}
+		})
+	}
+
+	t.Run("in a value or comment", func(t *testing.T) {
+		_, err := Parse([]byte(file+`tll: "a, b：c" # d, e：f`), "x")
+
+		assert.ErrorContains(t, err, `unknown key "tll"`)
+	})
 }

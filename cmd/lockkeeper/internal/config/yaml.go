@@ -112,6 +112,13 @@ func (r *reader) entries(n *node, what string) []entry {
 			continue
 		}
 
+		// A full-width colon makes the value part of the key, as in {id：int64} or id：{type: int64}.
+		_, swallowed, hasFullWidthColon := strings.Cut(name, "：")
+		if hasFullWidthColon && key.Style == 0 && (formOf(value) == isNothing || strings.Contains(swallowed, "{")) {
+			r.fail(key, "%s", fullWidthColon.hint)
+			continue
+		}
+
 		if line, twice := first[name]; twice {
 			r.fail(key, "duplicate key %q, first set on line %d; remove one of them", name, line)
 			continue
