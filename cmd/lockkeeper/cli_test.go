@@ -84,6 +84,17 @@ func TestUsageErrorsAreOneLineWithoutSecrets(t *testing.T) {
 		{args: []string{"flush", "run", "redis://u:secret@h"}, want: "takes no arguments, but got a URL"},
 		{args: []string{"redis://u:secret@h"}, want: "unknown command a URL"},
 		{args: append(status, "--redis-password", "secret"), want: "unknown flag: --redis-password"},
+		{args: []string{"ls", "-redis=redis://secret@h"}, want: "did you mean --redis?"},
+		{args: []string{"ls", "-psecret"}, want: "unknown shorthand flag: 'p'"},
+		{args: []string{"run", "x", "mysql", "-psecret"}, want: "put the command and its flags after --"},
+		{args: []string{"ls", "--auth secret"}, want: "unknown flag: --auth ***"},
+		{args: []string{"ls", "---auth=secret"}, want: "bad flag syntax: ---auth=***"},
+		{args: []string{"ls", "--json=redis://:secret@h"}, want: `invalid argument "redis://:***@h"`},
+		{args: []string{"PGPASSWORD=secret", "ls"}, want: `unknown command "PGPASSWORD=***"`},
+		{args: []string{"version", "u:secret@h"}, want: "but got a URL"},
+		{args: []string{"flush", "check", "-f", "mysql://u:secret@h/db"}, want: "-f mysql://u:***@h/db: no such file"},
+		{args: check, env: []string{"LOCKKEEPER_LOG_LEVEL=redis://:secret@h"}, want: "log level"},
+		{args: append(status, "--redis-password-file", "secret"), want: "--redis-password-file: no such file"},
 	} {
 		name := stableNames.Replace(strings.Join(slices.Concat(tt.env, tt.args), " "))
 		t.Run(fmt.Sprintf("%.80s", name), func(t *testing.T) {
@@ -96,6 +107,13 @@ func TestUsageErrorsAreOneLineWithoutSecrets(t *testing.T) {
 			assert.NotContains(t, r.Stderr, "secret")
 		})
 	}
+}
+
+func TestJSONErrorHidesPasswords(t *testing.T) {
+	t.Parallel()
+	r := clitest.RunWithEnv(t, nil, "flush", "check", "--log-format=json", "-f", "mysql://u:secret@h/db")
+
+	r.Assert(t, cli.ExitUsage, "", `"msg":"-f mysql://u:***@h/db: no such file`)
 }
 
 func TestInvalidRedisURLsAreRejectedWithoutSecrets(t *testing.T) {

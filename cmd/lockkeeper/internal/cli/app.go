@@ -127,10 +127,10 @@ hosts, or flush data from Redis to a SQL database (write-behind).` + "\n\n" + ex
 		}
 
 		if similar := similarFlag(c, err); similar != "" {
-			return Usagef("%w; did you mean --%s?", err, similar)
+			return Usagef("%w; did you mean --%s?", HideFlagValue(err), similar)
 		}
 
-		return Usagef("%w; see %s --help", withDurationHint(err), c.CommandPath())
+		return Usagef("%w; see %s --help", withDurationHint(HideFlagValue(err)), c.CommandPath())
 	})
 
 	a.addStandardCommands(root)
@@ -200,7 +200,8 @@ func NoArgs(c *cobra.Command, args []string) error {
 
 // QuoteArg quotes an argument for an error message. It redacts URLs, which may contain a password.
 func QuoteArg(arg string) string {
-	if strings.Contains(arg, "://") {
+	_, afterColon, _ := strings.Cut(arg, ":")
+	if strings.Contains(arg, "://") || strings.Contains(afterColon, "@") {
 		return "a URL"
 	}
 

@@ -116,12 +116,17 @@ func (a *App) finish(err error) int {
 	case errors.As(err, &file) && inJSON:
 		a.Log.Error("nothing was touched", "errors", strings.Split(file.Error(), "\n"), "exit_code", ExitCode(err))
 	case inJSON:
-		a.Log.Error(strings.TrimPrefix(err.Error(), "lockkeeper: "), "exit_code", ExitCode(err))
+		a.Log.Error(errorMessage(err), "exit_code", ExitCode(err))
 	case errors.As(err, &file): // each line starts with a position that editors can jump to
 		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was changed\n%s\n", text.Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
 	default:
-		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(strings.TrimPrefix(err.Error(), "lockkeeper: ")))
+		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(errorMessage(err)))
 	}
 
 	return ExitCode(err)
+}
+
+// errorMessage returns the text to print for err, which may quote an argument that was meant for another flag.
+func errorMessage(err error) string {
+	return text.HidePasswords(strings.TrimPrefix(err.Error(), "lockkeeper: "))
 }

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
@@ -19,6 +21,8 @@ type PasswordFile struct {
 func OpenPasswordFile(setting, name string) (*PasswordFile, error) {
 	password, err := textfile.ReadPassword(name)
 	switch {
+	case errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name): // name may be the password itself
+		return nil, Usagef("%s: %w; specify the path of a file that contains the password", setting, err)
 	case err != nil:
 		return nil, Usagef("%s %s: %w", setting, name, err)
 	case password == "":

@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"text/template"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/lockkeeper/lockkeeper/internal/setting"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // helpTemplate lays out a help page with the essentials first: the opening paragraph of Long, the subcommands and the
@@ -137,6 +140,29 @@ func similarFlag(c *cobra.Command, err error) string {
 		}
 	})
 	return setting.Similar(name, known)
+}
+
+// attachedValue matches a flag's name and a separator, followed by a value.
+var attachedValue = regexp.MustCompile(`(?s)^([\pL\d_-]*[^\pL\d_-]).+`)
+
+// HideFlagValue rewrites a parse error that quotes a mistyped flag along with its value, as in -redis=URL or -pPASSWORD.
+// It returns other errors unchanged.
+func HideFlagValue(err error) error {
+	hide := func(flag string) string { return attachedValue.ReplaceAllString(flag, "${1}"+text.Hidden) }
+
+	var malformed *pflag.InvalidSyntaxError
+	var unknown *pflag.NotExistError
+	switch {
+	case errors.As(err, &malformed):
+		return fmt.Errorf("bad flag syntax: %s", hide(malformed.GetSpecifiedFlag()))
+	case !errors.As(err, &unknown), len(unknown.GetSpecifiedShortnames()) == 1:
+		return err
+	case unknown.GetSpecifiedShortnames() == "":
+		return fmt.Errorf("unknown flag: --%s", hide(unknown.GetSpecifiedName()))
+	}
+
+	letter, _ := utf8.DecodeRuneInString(unknown.GetSpecifiedShortnames())
+	return fmt.Errorf("unknown shorthand flag: %q", letter)
 }
 
 // Variable returns the environment variable for a flag, such as LOCKKEEPER_REDIS for the global --redis, or

@@ -77,7 +77,7 @@ func (r *reader) jobCommand(c *Command, n *node, o map[string]entry) {
 	}
 
 	if formOf(e.value) == isText {
-		r.fail(e.value, "run: expected a list such as [/usr/bin/report, --all], got a string; for a shell command, use shell: %q", e.value.Value)
+		r.fail(e.value, "run: expected a list such as [/usr/bin/report, --all], got a string; for a shell command, replace \"run\" with \"shell\"")
 		return
 	}
 
@@ -166,10 +166,14 @@ func (r *reader) limits(c *Command, o map[string]entry) {
 // env reads environment variables in file order.
 func (r *reader) env(e entry) (env []string) {
 	for _, v := range r.entries(e.value, "env") {
+		// Don't quote the name: YAML reads all of {NAME=password} as one, and also the end of {NAME: pass,word}.
+		if v.name == "" || strings.ContainsAny(v.name, "=\x00") || formOf(v.value) == isNothing {
+			r.fail(v.key, `env: expected "NAME: value", with no = in the name; quote a value that is empty, null or contains punctuation`)
+			continue
+		}
+
 		value, ok := r.literal(v)
 		switch {
-		case v.name == "" || strings.ContainsAny(v.name, "=\x00"):
-			r.fail(v.key, "env: invalid variable name %q", v.name)
 		case strings.Contains(value, "\x00"):
 			r.fail(v.value, "env: %s: the value contains a NUL byte", v.name)
 		case ok:

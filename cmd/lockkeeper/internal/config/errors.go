@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // maxErrors is the maximum number of errors reported for one file.
@@ -46,6 +47,7 @@ func (r *reader) fail(at *node, format string, args ...any) {
 const maxMessage = 1000
 
 func (r *reader) failAt(line, column int, message string) {
+	message = text.HidePasswords(message)
 	if len(message) > maxMessage {
 		message = strings.ToValidUTF8(message[:maxMessage], "") + "..."
 	}

@@ -49,6 +49,7 @@ var syntaxErrors = []struct {
 	match, message string
 	atContext      bool // report the position where the enclosing construct begins
 }{
+	{"unknown anchor", "a value that begins with * must be quoted", false}, // the parser would quote the value
 	{"unknown escape character", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
 	{"hex", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
 	{"unexpected end of stream", "missing closing quote", true},

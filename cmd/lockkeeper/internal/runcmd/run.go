@@ -92,7 +92,7 @@ lockkeeper exits with the command's exit code, except in these cases:
 			return c.Root().FlagErrorFunc()(c, err)
 		}
 
-		return cli.Usagef("%w; put the command and its flags after --, for example: %s", err, runExample)
+		return cli.Usagef("%w; put the command and its flags after --, for example: %s", cli.HideFlagValue(err), runExample)
 	})
 	f.addTo(c)
 	return c
