@@ -27,10 +27,12 @@ const (
 	elementName = "$name" // the name of a member of a map, or the position in an array
 )
 
-// An element says where an item of the inner mapper comes from.
+// An element says where an item of the inner mapper comes from. All elements of an array share one.
 type element struct {
 	outer   Item // the item whose JSON contains the element
 	isInMap bool // Layout.Path leads to a JSON object rather than an array
+
+	outerNames map[string]bool // built on demand by outerHas
 }
 
 // newPathMapper returns the outer mapper for a layout with a Path. Its elements field is the inner mapper.
@@ -137,7 +139,9 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 func (m *Mapper) convertElements(outer *Item, array string, sharedCells []any) ([][]any, *BadValue) {
 	var noParentKey []any
 	rows := [][]any{}
-	for member := readMembers(array); member.next(); {
+	member := readMembers(array)
+	from := &element{outer: *outer, isInMap: member.isObject}
+	for member.next() {
 		if len(rows) == m.Limit {
 			return nil, rejectf("%s has more than %d elements: raise the limit of the mapping", m.Path, m.Limit)
 		}
@@ -147,7 +151,7 @@ func (m *Mapper) convertElements(outer *Item, array string, sharedCells []any) (
 			Kind:    Field,
 			Name:    member.name,
 			Value:   member.value,
-			element: &element{outer: *outer, isInMap: member.isObject},
+			element: from,
 		}
 		if bad := m.elements.Row(&inner, noParentKey, row); bad.IsRejected() {
 			bad.Reason = fmt.Sprintf("element %s of %s: %s", value.Show(member.name), m.Path, bad.Reason)
@@ -222,7 +226,7 @@ func (it *Item) checkEnclosingValue(c *resolvedColumn) error {
 		return nil
 	}
 	name, _, _ := strings.Cut(c.Field, ".")
-	if !it.element.outer.hasFieldOrMember(name) {
+	if !it.element.outerHas(name) {
 		return nil
 	}
 	return fmt.Errorf("it is missing from the element, but the enclosing value has it: "+
@@ -230,20 +234,27 @@ func (it *Item) checkEnclosingValue(c *resolvedColumn) error {
 		OuterPrefix, c.Field, c.Field)
 }
 
-// hasFieldOrMember reports whether the item has a field, or a top-level JSON member, with this name.
-func (it *Item) hasFieldOrMember(name string) bool {
-	if _, exists := lookupField(it.Fields, name); exists {
-		return true
+// outerHas reports whether the enclosing item has a field, or a top-level JSON member, with this name. Every element
+// may ask, so the item is parsed only once.
+func (e *element) outerHas(name string) bool {
+	if e.outerNames == nil {
+		e.outerNames = e.outer.fieldAndMemberNames()
+	}
+	return e.outerNames[name]
+}
+
+func (it *Item) fieldAndMemberNames() map[string]bool {
+	names := make(map[string]bool)
+	for i := 0; i < len(it.Fields); i += 2 {
+		names[it.Fields[i]] = true
 	}
 
 	payload := it.payload()
 	if !isJSON(payload) {
-		return false
+		return names
 	}
 	for member := readMembers(payload); member.isObject && member.next(); {
-		if member.name == name {
-			return true
-		}
+		names[member.name] = true
 	}
-	return false
+	return names
 }
