@@ -48,13 +48,13 @@ func (n *number) endsInNoise(scale int) bool {
 
 // looksLikePrintedFloat reports whether n has the length of a float that was printed in full.
 func (n *number) looksLikePrintedFloat() bool {
-	if len(n.digits) < exactFloatDigits {
-		return false
-	}
-
-	// A float64 is printed with up to 17 significant digits, and INCRBYFLOAT prints up to 17 decimal places.
+	// A float64 is printed with up to 17 significant digits, and INCRBYFLOAT prints up to 17 decimal places. Near
+	// zero, few of those are significant: 1000.1 - 1000 - 0.1 is -0.00000000000000002.
 	const maxPrinted = 17
-	return len(n.digits) <= maxPrinted || n.decimalPlaces() <= maxPrinted
+	if places := n.decimalPlaces(); places <= maxPrinted {
+		return max(len(n.digits), places) >= exactFloatDigits
+	}
+	return exactFloatDigits <= len(n.digits) && len(n.digits) <= maxPrinted
 }
 
 // countZerosOrNines returns the length of the run of zeros or of nines that begins at digits[start].
