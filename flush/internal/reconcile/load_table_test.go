@@ -279,3 +279,20 @@ func TestLoadRestoresJSONFieldWithoutItsParts(t *testing.T) {
 
 	env.AssertReply(`[data]`, "HKEYS", "product:1")
 }
+
+func TestLoadRestoresUnixTimeStoredInLocalZone(t *testing.T) {
+	t.Parallel()
+	players := flushtest.Players()
+	players.Columns = []flush.Column{
+		{Name: "seen", Type: "timestamp(ms)", StoredIn: "Asia/Shanghai"},
+		{Name: "joined", Type: "timestamp(s)", StoredIn: "Europe/Berlin"},
+	}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), players)
+	env.SetMarked("player:1", "seen", "1767225600123", "joined", "1767225600")
+	env.RunPass()
+	env.Do("FLUSHALL")
+
+	env.RequireLoad(flush.LoadOptions{}, clearsHalt, flush.Loaded{Rows: 1, Created: 1})
+
+	env.AssertReply("[1767225600123 1767225600]", "HMGET", "player:1", "seen", "joined")
+}

@@ -125,7 +125,7 @@ func (c *Column) format(v any) string {
 
 	calendar := c.Rules.Calendar
 	hasZone := calendar != nil && calendar.Zone != nil
-	if at, isTime := v.(time.Time); isTime && hasZone {
+	if at, isTime := v.(time.Time); isTime && hasZone && c.Type.Unit == value.RFC3339 {
 		return at.In(calendar.Zone).Format(time.RFC3339Nano)
 	}
 	return c.Type.Text(v)
