@@ -19,7 +19,8 @@ type VerifyOptions struct {
 	Sample int
 
 	// Repair marks mismatched keys as dirty, so that the active worker flushes them again. If Redis has lost the
-	// job's data, Verify refuses to repair and returns ErrEmptied.
+	// job's data, Verify refuses to repair and returns ErrEmptied. If the database isn't the job's own, it returns
+	// ErrOtherDatabase.
 	Repair bool
 
 	// Deletes lets Repair delete orphans, up to this fraction of a table's rows, from 0 to 1. If there are more

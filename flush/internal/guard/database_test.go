@@ -282,3 +282,23 @@ func TestWorkerInsertsNoClaimWhileDumpIsRestored(t *testing.T) {
 		env.AssertRows(flushtest.SelectLines, "a;b")
 	}, flushtest.LogQueue())
 }
+
+func TestRepairRequiresTheJobsDatabase(t *testing.T) {
+	t.Parallel()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.SetMarked("player:1", "name", "Ann")
+		env.RunPass()
+		unrelated := flushtest.NewEnvOn(t, storetest.NewDatabase(t, env.Database.Kind.String()), env.Redis)
+		copied := copyTo(env, storetest.NewDatabase(t, env.Database.Kind.String()))
+		repair := flush.VerifyOptions{Repair: true, Deletes: 1}
+
+		for name, staging := range map[string]*flushtest.Env{"unrelated": unrelated, "copy": copied} {
+			_, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), staging.Sink, repair)
+
+			assert.ErrorIs(t, err, flush.ErrOtherDatabase, name)
+			env.AssertDirtyAndParked(0, 0)
+			assert.Equal(t, staging.Verify(flush.VerifyOptions{})["player"].Differ, 1, "read-only", name)
+		}
+		assert.Equal(t, env.Verify(repair)["player"].Same, 1)
+	})
+}

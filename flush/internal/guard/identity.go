@@ -14,6 +14,30 @@ import (
 // Store (keepsCheckpoints is false). Its location is then unknown, and reading its identity always creates one if
 // there is none.
 
+// CheckBinding fails if the job is bound to a database other than db, or db is a copy of it. Unlike BindDatabase, it
+// never changes the binding.
+func (g *Guard) CheckBinding(ctx context.Context, db Database) error {
+	control, err := g.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return err
+	}
+	if !isBound(control) {
+		return nil
+	}
+
+	binding, err := g.identifyDatabase(ctx, db, control)
+	if err != nil {
+		return err
+	}
+	if err := checkIdentity(control, binding); err != nil {
+		return err
+	}
+	if known := control.Locations(); binding.Location != nil && !known.Admits(*binding.Location) {
+		return copyError(known, *binding.Location)
+	}
+	return nil
+}
+
 // identifyDatabase returns a binding with a database's identity and, if the sink can tell, its location.
 func (g *Guard) identifyDatabase(
 	ctx context.Context, db Database, control ledger.Control,

@@ -103,6 +103,11 @@ func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, opts Veri
 
 // checkRepair refuses a repair that could destroy good rows.
 func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts VerifyOptions) error {
+	// The worker applies a repair to the job's database, whichever one it was compared with.
+	if err := rc.Guard.CheckBinding(ctx, rc.Database()); err != nil {
+		return err
+	}
+
 	// If Redis has lost its data, a repair would overwrite or delete rows that are the only remaining copy.
 	emptied, err := rc.Guard.IsEmptied(ctx, rc.Database())
 	if emptied {

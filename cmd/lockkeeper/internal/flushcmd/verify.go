@@ -38,7 +38,8 @@ busy mapping. Run flush drain first, and stop the application's writes if you ca
 
 --repair marks differing Redis keys as dirty, and the active worker flushes them. It keeps rows
 without a Redis key, because the key may have expired. Add --deletes 5% to delete those rows,
-provided that they make up at most 5% of all rows.
+provided that they make up at most 5% of all rows. You can verify any database, but --repair
+requires the job's own.
 
 Rows without a Redis key are allowed in mappings that never delete rows, such as those with each
 or write: update. verify can't check take, sql, or a column that several Redis keys write. It
@@ -121,6 +122,10 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	f.Progress = progressOfTables(bar)
 	found, err := c.engine.Verify(ctx, s.SQL, f.VerifyOptions)
 	bar.End()
+	if errors.Is(err, flush.ErrOtherDatabase) {
+		return c.explain(fmt.Errorf("%w; use the workers' database URL, or omit --repair and --deletes", err))
+	}
+
 	if err != nil {
 		return c.stopped(ctx, err, verifiedSoFar(found))
 	}
