@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // Prefer selects which side wins when [Engine.Load] finds a Redis key that differs from its rows.
@@ -133,7 +135,10 @@ func (o *LoadOptions) checkRoutes(routes route.Routes) error {
 // possibly stale entries for a Take mapping. See [ErrEmptied] and LoadResult.Untaken.
 //
 // Workers can stay running. They suspend writes until Load returns, or for 30 seconds after the loading process
-// dies.
+// dies. If a worker of any job would consume the loaded keys with Take, Load returns [ErrOtherMappings].
+//
+// If a running mapping deletes the rows of removed entries, those that are missing from a Redis key with unflushed
+// changes count as removed. Load restores them only if o.Prefer is set.
 //
 // If s is nil, Load uses the engine's own sink.
 func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, error) {
@@ -155,12 +160,28 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 	if err != nil {
 		return LoadResult{}, err
 	}
+	if err := e.checkNotConsumed(ctx, routes, &status); err != nil {
+		return LoadResult{}, err
+	}
+
 	options := e.loadOptions(s.db, o)
 	options.IsFlushing = status.progress().WritesAllMappings()
 	options.Scanned = status.scannedMappings()
+	options.Running = routes.Filter(status.isRunning)
 
 	found, err := e.reconciler(s.db).Load(ctx, routes, options)
 	return exportLoadResult(found), err
+}
+
+// isRunning reports whether a worker flushes the mapping as this engine defines it, with no obstacle such as a pause.
+// A standby counts, because a job has no active worker for a moment after each load.
+func (s *Status) isRunning(r *route.Route) bool {
+	progress := s.progress()
+	worker, _ := findWorker(s, progress)
+	isStopped := slices.ContainsFunc(progress.Obstacles, func(o flushstate.Obstacle) bool {
+		return o.Reason.StopsWholeJob() || o.Table == r.Name || o.Table == r.Reader().Name
+	})
+	return worker.Config == s.Config && !isStopped
 }
 
 func exportLoadResult(found reconcile.LoadResult) LoadResult {
@@ -254,8 +275,30 @@ func (e *Engine) checkWorkers(ctx context.Context) error {
 	return statusErr
 }
 
+// checkNotConsumed refuses to load Redis keys that a running worker would consume.
+func (e *Engine) checkNotConsumed(ctx context.Context, routes route.Routes, status *Status) error {
+	control, err := e.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return err
+	}
+
+	hasOldWorker := slices.ContainsFunc(status.Members, func(m Member) bool {
+		return m.isAlive() && m.Config != status.Config
+	})
+	toLoad := routes.Filter((*route.Route).NeedsLoad)
+	consumers, err := e.newReviewer(e.sink).FindConsumers(ctx, control, toLoad, hasOldWorker)
+	if err != nil {
+		return err
+	}
+	if len(consumers) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: job %s consumes %q with take, and would write the loaded values a second time; "+
+		"drain that job and stop its workers first", ErrOtherMappings, consumers[0].Job, consumers[0].Keys)
+}
+
 // ErrOtherMappings indicates that a worker has different mappings, so [Engine.Load] could end the halt without
-// loading all of that worker's keys.
+// loading all of that worker's keys, or the worker would consume the loaded keys.
 var ErrOtherMappings = errors.New("flush: a worker's mappings differ from those being loaded")
 
 // ErrLoadCutShort indicates that [Engine.Load] was interrupted and must be repeated. Either Redis lost data again,
