@@ -160,7 +160,7 @@ func (reg *registry) findFormerConsumer(ours *Meaning) (predecessor Meaning, fou
 		if !other.hasOurDatabase {
 			continue
 		}
-		for _, theirs := range other.Meanings {
+		for _, theirs := range slices.Concat(other.Meanings, other.abandoned) {
 			if theirs.IsTaken && ours.hasSamePatterns(&theirs) && ours.sharesKeysWith(theirs) {
 				return theirs, true
 			}

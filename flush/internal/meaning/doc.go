@@ -5,7 +5,7 @@
 // three cases:
 //
 //   - Its meaning is incompatible with the one that the job has recorded in Redis (change.go).
-//   - It conflicts with another job's mapping (conflicts.go).
+//   - It conflicts with another job's mapping (conflicts.go), or with one that has left that job (moves.go).
 //   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason

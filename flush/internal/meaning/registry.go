@@ -43,11 +43,14 @@ func (reg *registry) wasRead() bool { return reg.encoded != nil }
 type registration struct {
 	Database string    `json:"database"` // the identity of the job's SQL database
 	Meanings []Meaning `json:"meanings"`
+
+	// Former describes the data that the job has stopped reading (moves.go). Releases up to 0.9 don't store it.
+	Former []Meaning `json:"former,omitempty"`
 }
 
 // encode returns the registration as JSON. Without meanings it returns "", which unregisters the job.
 func (r registration) encode() string {
-	if len(r.Meanings) == 0 {
+	if len(r.Meanings) == 0 && len(r.Former) == 0 {
 		return ""
 	}
 	text, _ := json.Marshal(r) // a registration has no field that can fail to encode
@@ -57,6 +60,12 @@ func (r registration) encode() string {
 func decodeRegistration(text string) (r registration, ok bool) {
 	err := json.Unmarshal([]byte(text), &r)
 	return r, err == nil
+}
+
+// own returns this job's registration as it was last read.
+func (reg *registry) own() registration {
+	own, _ := decodeRegistration(reg.encoded[reg.job.Name]) // an unreadable registration counts as none
+	return own
 }
 
 // An otherJob is the registration of another job, with its state.
@@ -69,6 +78,8 @@ type otherJob struct {
 	hasOurDatabase      bool // also true while this job has no recorded database
 	isHalted            bool // Redis has lost its data, or was rolled back
 	isRemoved           bool // an operator has deleted the job's own state from Redis
+
+	abandoned []Meaning // the parts of Former that no job with our database reads
 }
 
 // hasRetired reports whether the job is stopped and has no staged or parked entries.
@@ -87,6 +98,7 @@ func (reg *registry) read(ctx context.Context, c ledger.Control) error {
 	reg.encoded = texts
 	reg.latest = texts
 	reg.others = others
+	reg.findAbandoned()
 	return nil
 }
 
@@ -112,23 +124,28 @@ func (reg *registry) findOverlappingJobs(c ledger.Control, texts map[string]stri
 			continue
 		}
 		theirs, ok := decodeRegistration(texts[name])
-		if !ok || !reg.overlaps(theirs) {
+		if !ok {
+			continue
+		}
+		hasOurDatabase := c.Database() == "" || c.Database() == theirs.Database
+		isRelevant := reg.overlaps(theirs.Meanings) || hasOurDatabase && reg.overlaps(theirs.Former)
+		if !isRelevant {
 			continue
 		}
 		others = append(others, otherJob{
 			registration:   theirs,
 			name:           name,
-			hasOurDatabase: c.Database() == "" || c.Database() == theirs.Database,
+			hasOurDatabase: hasOurDatabase,
 		})
 	}
 	return others
 }
 
-// overlaps reports whether this job shares Redis keys or a set of changed keys with another job.
-func (reg *registry) overlaps(other registration) bool {
+// overlaps reports whether this job shares Redis keys or a set of changed keys with another job's meanings.
+func (reg *registry) overlaps(meanings []Meaning) bool {
 	for _, r := range reg.job.Routes {
 		ours := Of(r)
-		for _, theirs := range other.Meanings {
+		for _, theirs := range meanings {
 			if ours.sharesKeysWith(theirs) || ours.sharesSetWith(theirs) {
 				return true
 			}
@@ -177,7 +194,7 @@ func isJobRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
 
-// write registers this job's active meanings, and unregisters the meanings of retired jobs that they supersede.
+// write registers this job's active meanings, and unregisters those of other jobs that they supersede.
 func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
 	if !reg.wasRead() {
 		return
@@ -187,9 +204,10 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meani
 		Database: c.Database(),
 		Meanings: slices.Concat(active, reg.findPaused(active)),
 	}
+	own.Former = reg.findFormer(own.Meanings)
 	err := reg.register(ctx, reg.job.Name, own)
 	for _, other := range reg.others {
-		if other.hasRetired() {
+		if other.hasRetired() || len(other.Former) > 0 {
 			err = errors.Join(err, reg.takeOverFrom(ctx, &other, active))
 		}
 	}
@@ -201,8 +219,7 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meani
 // findPaused returns this job's registered meanings for Redis keys whose mapping is now paused. They must stay
 // registered, because the job may still hold entries that it consumed from those keys.
 func (reg *registry) findPaused(active []Meaning) (paused []Meaning) {
-	own, _ := decodeRegistration(reg.encoded[reg.job.Name]) // an unreadable registration counts as none
-	for _, m := range own.Meanings {
+	for _, m := range reg.own().Meanings {
 		isActive := slices.ContainsFunc(active, m.sharesKeysWith)
 		if !isActive && reg.isStillMapped(&m) {
 			paused = append(paused, m)
@@ -221,9 +238,13 @@ func (reg *registry) isStillMapped(m *Meaning) bool {
 	return false
 }
 
-// takeOverFrom unregisters the meanings of a retired job that this job's active meanings supersede.
+// takeOverFrom unregisters the meanings of another job that this job's active meanings supersede. Unless that job has
+// retired, they supersede only its former meanings.
 func (reg *registry) takeOverFrom(ctx context.Context, other *otherJob, active []Meaning) error {
-	remaining := registration{Database: other.Database}
+	remaining := registration{Database: other.Database, Former: other.Former}
+	if other.hasOurDatabase {
+		remaining.Former = unreadBy(other.Former, active)
+	}
 	for _, theirs := range other.Meanings {
 		replacesIt := func(ours Meaning) bool { return other.isReplacedBy(&ours, &theirs) }
 		if !slices.ContainsFunc(active, replacesIt) {
@@ -232,7 +253,7 @@ func (reg *registry) takeOverFrom(ctx context.Context, other *otherJob, active [
 	}
 
 	// Recording a successor keeps monitoring from reporting the retired job's workers as missing.
-	isFullyReplaced := len(remaining.Meanings) == 0 && other.hasOurDatabase
+	isFullyReplaced := len(other.Meanings) > 0 && len(remaining.Meanings) == 0 && other.hasOurDatabase
 	if isFullyReplaced && !other.isRemoved {
 		if err := reg.jobs[other.name].Ledger.RecordSuccessor(ctx, reg.job.Name, other.epoch); err != nil {
 			return err

@@ -229,6 +229,8 @@ func (rv *Reviewer) findPauseReasons(rec record, r *route.Route, current *Meanin
 		reasons.fromMeanings = append(reasons.fromMeanings, conflict.reason)
 		reasons.conflictingJobs = append(reasons.conflictingJobs, conflict.jobName)
 	}
+	reasons.fromMeanings = append(reasons.fromMeanings, rv.registry.describeUnsafeMoves(current)...)
+
 	// A new mapping must not flush the Redis keys of a halted job, or renaming a job would bypass its halt.
 	if _, isRecorded := rec.lookup(current); !isRecorded {
 		reasons.fromMeanings = append(reasons.fromMeanings, rv.registry.describeHaltedJobs(current)...)
