@@ -168,7 +168,9 @@ func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
 	if db.tables != nil {
 		tables.Samples = e.reconciler(db.tables)
 	}
-	return meaning.NewReviewer(e.job, tables, e.cfg.Label, e.jobNamed)
+	reviewer := meaning.NewReviewer(e.job, tables, e.cfg.Label, e.jobNamed)
+	reviewer.AcceptEmpty = e.cfg.AcceptEmpty
+	return reviewer
 }
 
 // jobNamed returns a job that has this engine's mappings, but the Redis state of the job with the given name.

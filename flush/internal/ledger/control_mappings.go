@@ -101,6 +101,10 @@ func (c Control) AcceptedChange(mappingName string) string {
 // have no worker.
 func (c Control) StrandedJobs() []string { return strings.Fields(c.fields[fieldStranded]) }
 
+// HasUnreviewedLoss reports whether the job has resumed after Redis lost data, and no review was recorded since. A
+// review during the halt doesn't count, because Redis may still be repopulated.
+func (c Control) HasUnreviewedLoss() bool { return c.fields[fieldUnreviewed] != "" && !c.IsHalted() }
+
 // A Review is what a worker has found by comparing its mappings with the recorded meanings.
 type Review struct {
 	Meanings     string            // see Control.Meanings
@@ -127,6 +131,9 @@ func (c Control) reviewFields(r Review) map[string]string {
 	fields := map[string]string{
 		fieldMeanings: r.Meanings,
 		fieldStranded: strings.Join(r.StrandedJobs, " "),
+	}
+	if c.HasUnreviewedLoss() {
+		fields[fieldUnreviewed] = ""
 	}
 
 	// Remove all accepted changes, because the review has taken them into account.

@@ -91,6 +91,7 @@ func (c Control) beginHalt(record haltRecord) {
 
 	if !c.IsHalted() {
 		c.fields[fieldHalt] = encodeRecord(record)
+		c.raiseField(fieldUnreviewed)
 	}
 	if c.fields[fieldPause] == "" {
 		c.fields[fieldPause] = c.fields[fieldHalt]
@@ -113,6 +114,7 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 		if isByOperator && (c.IsRolledBack() || c.mayHaveUnnoticedGap()) {
 			c.beginGeneration()
 		}
+		c.raiseField(fieldUnreviewed) // no halt has recorded an unnoticed loss
 		c.acceptLoss()
 	})
 }

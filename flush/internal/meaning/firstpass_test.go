@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
@@ -246,4 +247,75 @@ func TestPauseBeforeAFirstPassBlamesNoOtherJob(t *testing.T) {
 	require.Error(t, err)
 	assert.NotContains(t, err.Error(), "another job")
 	assert.Contains(t, err.Error(), "are paused: missing: delete would delete 2 of the 2 rows")
+}
+
+func TestMassDeleteIsCheckedAgainAfterDataLoss(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(*testing.T, *redistest.Server){
+		"FLUSHALL":       func(t *testing.T, server *redistest.Server) { server.Do(t, "FLUSHALL") },
+		"older snapshot": func(_ *testing.T, server *redistest.Server) { server.Restart() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := redistest.Start(t)
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.BannedSet())
+			session := env.NewSession()
+			env.RunPassWith(session)
+			server.Do(t, "SAVE")
+			env.Do("SADD", "banned", "a", "b", "c")
+			env.RunPassWith(session)
+
+			lose(t, server)
+			env.DoMarked("banned", "SADD", "new")
+			env.RequireHalted(session)
+			env.AcceptEmpty()
+			_, _ = session.Pass(t.Context()) // the session ends if Redis has lost its epoch
+			session = env.NewSession()
+			env.RunPassWith(session)
+
+			env.AssertPauses("banned*")
+			env.AssertRows(flushtest.SelectBanned, "a;b;c")
+
+			env.Resume("banned")
+			env.RunPassWith(session)
+			env.PassUntilIdle(session)
+			env.AssertRows(flushtest.SelectBanned, "new")
+
+			env.Do("DEL", "banned") // without another loss, deletes need no confirmation
+			env.RunPass()
+			env.AssertPauses()
+		})
+	}
+}
+
+func TestDataLossDoesNotPauseNeedlessly(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		acceptsEmpty bool
+		recovery     func(env *flushtest.Env)
+		want         string
+	}{
+		"accept_empty":            {acceptsEmpty: true, recovery: func(*flushtest.Env) {}, want: "new"},
+		"the entries were loaded": {recovery: func(env *flushtest.Env) { env.Load(flush.LoadOptions{}) }, want: "a;b;c;new"},
+		"most entries are back": {want: "a;b;new", recovery: func(env *flushtest.Env) {
+			env.Do("SADD", "banned", "a", "b")
+			env.AcceptEmpty()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.BannedSet())
+			env.Config.AcceptEmpty = tt.acceptsEmpty
+			env.Do("SADD", "banned", "a", "b", "c")
+			session := env.NewSession()
+			env.RunPassWith(session)
+
+			env.Do("FLUSHALL")
+			_, _ = session.Pass(t.Context()) // detects the loss
+			tt.recovery(env)
+			env.Do("SADD", "banned", "new")
+			env.RunPass()
+
+			env.AssertPauses()
+			env.AssertRows(flushtest.SelectBanned, tt.want)
+		})
+	}
 }

@@ -17,19 +17,21 @@ type record []Meaning
 // maxFormer is how many meanings of removed mappings a record keeps.
 const maxFormer = 50
 
-// removedScope is the Meaning.DeleteScope of a removed mapping that deleted rows along with their entries.
-//
-// A real scope identifies the table and primary key of those rows. This one matches none, so the deletions are checked
-// again if the mapping is added back. Redis and the table may have drifted apart in the meantime.
-const removedScope = "former"
+// expiredScope replaces a Meaning.DeleteScope when Redis and the table may have drifted apart, because the mapping was
+// removed or Redis has lost data. It matches no real scope, so the deletions are checked again before the mapping runs.
+const expiredScope = "former"
 
 // isRemoved reports whether the mapping of a recorded meaning has been removed from the config.
 func (m *Meaning) isRemoved() bool { return m.Mapping == "" }
 
 func (m *Meaning) markRemoved() {
 	m.Mapping = ""
+	m.expireDeleteScope()
+}
+
+func (m *Meaning) expireDeleteScope() {
 	if m.DeleteScope != "" {
-		m.DeleteScope = removedScope
+		m.DeleteScope = expiredScope
 	}
 }
 

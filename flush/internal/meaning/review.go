@@ -17,6 +17,9 @@ import (
 // A Reviewer decides which mappings must be paused because of an unsafe config change. The active worker uses
 // one for the duration of its epoch. It is not safe for concurrent use.
 type Reviewer struct {
+	// AcceptEmpty means that Redis is the source of truth, so losing its data is no reason to check deletes again.
+	AcceptEmpty bool
+
 	job      *job.Job
 	label    string
 	registry registry
@@ -62,7 +65,20 @@ func stateFingerprint(c ledger.Control) string {
 }
 
 // IsDue reports whether Review must be called before the next batch, given a fresh snapshot of the control hash.
-func (rv *Reviewer) IsDue(c ledger.Control) bool { return stateFingerprint(c) != rv.reviewedState }
+func (rv *Reviewer) IsDue(c ledger.Control) bool {
+	return c.HasUnreviewedLoss() || stateFingerprint(c) != rv.reviewedState
+}
+
+// recordToReview returns the job's record, without the approvals of deletes that a loss of data has invalidated.
+func (rv *Reviewer) recordToReview(c ledger.Control) record {
+	rec := readRecord(c, rv.job.Routes)
+	if c.HasUnreviewedLoss() && !rv.AcceptEmpty {
+		for i := range rec {
+			rec[i].expireDeleteScope()
+		}
+	}
+	return rec
+}
 
 // forgetReviewedState makes the next review due, even if the recorded meanings and the pauses stay the same.
 func (rv *Reviewer) forgetReviewedState() { rv.reviewedState = "" }
@@ -74,7 +90,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 		return false, err
 	}
 	// Check a running take mapping against the entries that the worker has already read, instead of searching Redis.
-	rv.updateObjections(ctx, c, readRecord(c, rv.job.Routes), consumerOnly)
+	rv.updateObjections(ctx, c, rv.recordToReview(c), consumerOnly)
 	review, active, approved := rv.concludeReview(c)
 
 	// A later review inspects the approved mappings afresh, whether or not this one gets stored.
@@ -112,7 +128,7 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 	if err := rv.registry.read(ctx, c); err != nil {
 		return nil, err
 	}
-	rec := readRecord(c, rv.job.Routes)
+	rec := rv.recordToReview(c)
 	// A preview consumes nothing, so it has to search Redis for entries to inspect.
 	rv.updateObjections(ctx, c, rec, searchRedis)
 
@@ -136,7 +152,7 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 // and active has their meanings.
 func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, active []Meaning, approved []*route.Route) {
 	routes := rv.job.Routes
-	rec := readRecord(c, routes)
+	rec := rv.recordToReview(c)
 
 	neededPauses := make(map[string]ledger.Pause)
 	for _, r := range routes {
