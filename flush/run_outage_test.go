@@ -30,6 +30,7 @@ func failWith(err error) lockkeepertest.Hook {
 // A stubSink is a database that accepts every batch or, if unresponsive, blocks until the write is canceled.
 type stubSink struct {
 	unresponsive bool
+	blocksClaim  bool
 	scan         time.Duration // of its mapping
 	down         atomic.Bool
 	epochs       *atomic.Int64
@@ -44,7 +45,11 @@ func (s *stubSink) Check(context.Context) error {
 	return nil
 }
 func (s *stubSink) Class(error) Class { return Transient }
-func (s *stubSink) Claim(context.Context, string, sqlfence.Holder) (Term, error) {
+func (s *stubSink) Claim(ctx context.Context, _ string, _ sqlfence.Holder) (Term, error) {
+	if s.blocksClaim {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	return &stubTerm{s, s.epochs.Add(1)}, nil
 }
 
@@ -115,6 +120,21 @@ func TestWorkerWithUnresponsiveDatabaseStepsDown(t *testing.T) {
 		assert.Equal(t, healthy.wrote.Load(), 1, "the standby must take over")
 		stopUnresponsive()
 		stopHealthy()
+	})
+}
+
+func TestElectedWorkerReleasesLockIfClaimGetsNoResponse(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		conn, lockConn := newRedisWithDirtyKey(t), lockkeepertest.NewMemory()
+		healthy := &stubSink{epochs: new(atomic.Int64)}
+
+		defer startStubWorker(t, conn, lockConn, &stubSink{blocksClaim: true}, nil)()
+		time.Sleep(time.Second)
+		defer startStubWorker(t, conn, lockConn, healthy, nil)()
+		time.Sleep(job.WriteTimeout + 5*time.Second)
+
+		assert.Equal(t, healthy.wrote.Load(), 1, "the standby must take over")
 	})
 }
 

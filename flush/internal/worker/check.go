@@ -31,9 +31,13 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.tracker.Compare(ctx, control, true /* isFirst */); err != nil {
+	compareCtx, cancelCompare := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancelCompare()
+	if err := s.tracker.Compare(compareCtx, control, true /* isFirst */); err != nil {
 		return err
 	}
+
+	// A review may read whole tables, so it limits each of its queries instead.
 	control, err = s.reviewUntilStable(ctx)
 	if err != nil {
 		return err
@@ -44,7 +48,9 @@ func (s *Session) initialCheck(ctx context.Context) error {
 
 	// The review may have changed the mappings that are recorded in Redis, so update their hash in the database.
 	// A job with only take mappings needs that hash to decide whether it can continue if Redis is emptied.
-	return s.tracker.RecordSetup(ctx, control)
+	recordCtx, cancelRecord := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancelRecord()
+	return s.tracker.RecordSetup(recordCtx, control)
 }
 
 // reviewUntilStable reviews the mappings for unsafe config changes, and returns the resulting control hash. It
