@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // MarkCounts is the result of [Job.MarkAllKeys].
@@ -25,8 +26,11 @@ type MarkProgress struct {
 // MarkAllKeys marks every Redis key of the selected mappings as dirty, except for take mappings. name is the
 // name of a mapping or its table, or "" for all mappings. It calls onProgress after each page of keys, and
 // stops if that fails.
+//
+// If Redis is too full for a page, it passes that error to onFull, which may be nil. It retries the page if onFull
+// succeeds.
 func (j *Job) MarkAllKeys(
-	ctx context.Context, name string, onProgress func(MarkProgress) error,
+	ctx context.Context, name string, onFull func(error) error, onProgress func(MarkProgress) error,
 ) (MarkCounts, error) {
 	selected, err := j.Routes.Named(name)
 	if err != nil {
@@ -43,7 +47,7 @@ func (j *Job) MarkAllKeys(
 		}
 	}
 
-	marker := &keyMarker{ledger: j.Ledger, onProgress: onProgress}
+	marker := &keyMarker{ledger: j.Ledger, onFull: onFull, onProgress: onProgress}
 	markPage := func(index int, keys []string, progress float64) error {
 		return marker.mark(ctx, routes[index], keys, progress)
 	}
@@ -60,6 +64,7 @@ func skipsWrittenItems(r *route.Route) bool {
 // A keyMarker marks and counts the Redis keys that a walk finds.
 type keyMarker struct {
 	ledger     *ledger.Ledger
+	onFull     func(error) error
 	onProgress func(MarkProgress) error
 	counts     MarkCounts
 }
@@ -73,6 +78,12 @@ func (m *keyMarker) mark(ctx context.Context, r *route.Route, keys []string, pro
 	}
 
 	marked, err := m.ledger.MarkChanged(ctx, keys)
+	for source.IsFull(err) && m.onFull != nil {
+		if err := m.onFull(err); err != nil {
+			return err
+		}
+		marked, err = m.ledger.MarkChanged(ctx, keys)
+	}
 	m.counts.Keys += len(keys)
 	m.counts.Marked += marked
 	if err != nil {

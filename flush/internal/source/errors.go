@@ -32,6 +32,12 @@ func IsRefusal(err error) bool {
 	return errors.As(err, &reply) && !reply.Transient()
 }
 
+// IsFull reports whether Redis rejected a request because it has reached maxmemory.
+func IsFull(err error) bool {
+	var reply *lockkeeper.ReplyError
+	return errors.As(err, &reply) && reply.Code == "OOM"
+}
+
 func (r *Redis) wrapError(err error) error {
 	return &RequestError{job: r.job.Name, err: err}
 }

@@ -18,7 +18,8 @@ func (s *Session) rewriteAll(ctx, work context.Context) error {
 	const allMappings = ""
 	controlAtStart := s.lastControl
 	flushed := 0
-	_, err := s.job.MarkAllKeys(work, allMappings, func(progress job.MarkProgress) error {
+	onFull := func(fullErr error) error { return s.freeMemory(ctx, work, fullErr) }
+	_, err := s.job.MarkAllKeys(work, allMappings, onFull, func(progress job.MarkProgress) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -34,6 +35,20 @@ func (s *Session) rewriteAll(ctx, work context.Context) error {
 		return err
 	}
 	return s.job.Ledger.EndRewrite(work, controlAtStart)
+}
+
+// freeMemory flushes part of the backlog, because Redis is too full for the rewrite's marks. Failing the pass instead
+// would restart the rewrite, which might then never finish. It returns fullErr if there is nothing to flush.
+func (s *Session) freeMemory(ctx, work context.Context, fullErr error) error {
+	flushed := func() int { return s.total.Keys + s.total.Taken + s.total.Dropped + s.total.Parked }
+	before := flushed()
+	if err := s.flushBatches(ctx, work, func() bool { return flushed() >= before+rewriteStep }); err != nil {
+		return err
+	}
+	if flushed() == before {
+		return fullErr
+	}
+	return context.Cause(ctx)
 }
 
 // flushRewriteStep flushes the keys that rewriteAll has just marked. The application marks keys too, so the dirty set
