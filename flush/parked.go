@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -150,12 +151,22 @@ func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 	return e.job.Ledger.RetryParked(ctx, names)
 }
 
+// QueuedRetries returns the sorted names of the consumed entries whose retry the worker hasn't carried out yet. They are
+// still parked, so exclude them when you drop the remaining entries. See [Parked.Name].
+func (e *Engine) QueuedRetries(ctx context.Context) ([]string, error) {
+	return e.job.Ledger.QueuedRetries(ctx)
+}
+
 // DropParked removes keys from the dead-letter queue and returns the number removed. For a consumed entry, the
-// active worker permanently deletes the data.
+// active worker permanently deletes the data, even if it is among the [Engine.QueuedRetries].
 //
 // Rows are left unchanged, and later changes to the keys are flushed normally. A key that was parked again after
-// you read it stays parked.
+// you read it stays parked, as does an entry to which the worker has since added a delta.
 func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
+	// Summaries go first. The worker changes them when it lists more entries in place of the dropped ones.
+	list = slices.Clone(list)
+	slices.SortStableFunc(list, func(a, b Parked) int { return cmp.Compare(b.Unlisted, a.Unlisted) })
+
 	dropped := 0
 	for chunk := range slices.Chunk(list, source.MaxKeys) {
 		records, err := recordsToDrop(chunk)

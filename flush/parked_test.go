@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestParkedCollectionComesBackAfterADrop(t *testing.T) {
@@ -41,4 +42,35 @@ func TestDroppedKeyOfAnotherTypeStaysDropped(t *testing.T) {
 	env.PassUntilIdle(s)
 
 	env.AssertDirtyAndParked(0, 0)
+}
+
+func TestDropKeepsDeltasThatArriveAfterEntryWasRead(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		joinsBeforeDrop bool
+		dropped         int
+		views           string
+	}{
+		"added to the entry": {joinsBeforeDrop: true, dropped: 0, views: "105"},
+		"still in Redis":     {dropped: 1, views: "100"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+			env.Do("HSET", "views", "post_1", 1, "post_4", 5)
+			s := env.NewSession()
+			env.RunPassWith(s)
+			confirmed := env.AllParked()
+			env.Do("HSET", "views", "post_4", 100)
+			if tt.joinsBeforeDrop {
+				env.RunPassWith(s)
+			}
+
+			dropped, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), confirmed...)
+			env.RequireNoError(err)
+			env.RunPassWith(s)
+
+			assert.Equal(t, dropped, tt.dropped)
+			env.AssertRows("SELECT CAST(value AS text) FROM lockkeeper_parked", tt.views)
+		})
+	}
 }

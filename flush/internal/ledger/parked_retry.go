@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -92,18 +93,57 @@ func (l *Ledger) markParked(ctx context.Context, records []Parked) (int, error) 
 // Dropping a record leaves an unconsumed entry in Redis. If that entry blocks deletes, the problem must stay visible,
 // so its key is marked as dirty and the worker parks it again.
 func (l *Ledger) DropParked(ctx context.Context, records []Parked) (int, error) {
-	if _, err := l.requestForConsumed(ctx, actionDrop, records); err != nil {
+	consumed := lists.Filter(records, func(p Parked) bool { return p.Kind == TakenEntry })
+	requested, err := l.dropConsumed(ctx, consumed)
+	if err != nil {
 		return 0, err
 	}
 
+	inRedis := lists.Filter(records, func(p Parked) bool { return p.Kind != TakenEntry })
 	var blockedKeys []string
-	for _, p := range records {
+	for _, p := range inRedis {
 		if p.BlocksDeletes {
 			blockedKeys = append(blockedKeys, p.Key)
 		}
 	}
 	if err := l.markUnconditionally(ctx, blockedKeys); err != nil {
 		return 0, err
+	}
+	deleted, err := l.deleteUnchanged(ctx, inRedis)
+	return requested + deleted, err
+}
+
+// dropConsumed asks the worker to drop consumed entries, and returns how many. It skips those that have changed since
+// they were read, because the worker adds a counter's new deltas to its parked entry.
+func (l *Ledger) dropConsumed(ctx context.Context, records []Parked) (int, error) {
+	names := lists.Map(records, func(p Parked) string { return ParkedName(p.Key, p.Entry) })
+	texts, err := l.getTexts(ctx, l.keys.Parked, names)
+	if err != nil {
+		return 0, err
+	}
+
+	var unchanged []Parked
+	for i, current := range parseAllParked(names, texts) {
+		// The worker periodically writes each summary again, with a new timestamp.
+		seen := parseParked(names[i], records[i].Stored)
+		isSameSummary := seen.Unlisted > 0 && seen.Cause == current.Cause
+		if seen.Stored == current.Stored || isSameSummary {
+			unchanged = append(unchanged, current)
+		}
+	}
+
+	requested, err := l.requestForConsumed(ctx, actionDrop, unchanged)
+	if err != nil {
+		return 0, err
+	}
+	_, err = l.deleteUnchanged(ctx, unchanged) // the worker may have deleted some already
+	return requested, err
+}
+
+// deleteUnchanged deletes the records that Redis still has exactly as they were read, and returns how many.
+func (l *Ledger) deleteUnchanged(ctx context.Context, records []Parked) (int, error) {
+	if len(records) == 0 {
+		return 0, nil
 	}
 
 	args := []string{hashDeleteIfUnchanged}
@@ -188,6 +228,16 @@ func (l *Ledger) ReadRequests(ctx context.Context) (requests []Request, err erro
 		return nil
 	})
 	return requests, err
+}
+
+// QueuedRetries returns the names of the consumed entries that have a pending retry request.
+func (l *Ledger) QueuedRetries(ctx context.Context) ([]string, error) {
+	requests, err := l.ReadRequests(ctx)
+	if err != nil {
+		return nil, err
+	}
+	retries := lists.Filter(requests, func(r Request) bool { return !r.IsDrop })
+	return lists.Distinct(lists.Map(retries, func(r Request) string { return r.name })), nil
 }
 
 // parseRequest parses a field of the Keys.Requests hash.

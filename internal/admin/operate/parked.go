@@ -25,9 +25,10 @@ type ParkedCounts struct {
 	overwriting int // see flush.Parked.MayOverwrite
 }
 
-func (c *ParkedCounts) add(p *flush.Parked) {
-	entries := max(1, p.Unlisted)
-	c.Records++
+// add counts n records like p. A negative n subtracts them.
+func (c *ParkedCounts) add(p *flush.Parked, n int) {
+	entries := n * max(1, p.Unlisted)
+	c.Records += n
 	c.Entries += entries
 	if p.Taken {
 		c.Consumed += entries
@@ -53,7 +54,7 @@ func (f *Flush) ListParked(ctx context.Context, filter ParkedFilter, limit int) 
 	var oldest []flush.Parked
 	var counts ParkedCounts
 	err := f.scanParked(ctx, filter, func(p flush.Parked) bool {
-		counts.add(&p)
+		counts.add(&p, 1)
 		oldest = append(oldest, p)
 		if limit > 0 && len(oldest)/2 >= limit {
 			oldest = keepOldest(oldest, limit)
