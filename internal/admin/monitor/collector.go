@@ -170,7 +170,13 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 	// Jobs that were removed from the config file remain in Redis, so hide those that haven't been reported recently.
 	// Schedulers report their jobs every few seconds, or less often if there are many.
 	limit := time.Minute + time.Duration(len(jobs)/500)*10*time.Second
-	if len(s.Members) == 0 {
+	hasUnreported := slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return s.Time.Sub(j.Seen) > limit })
+
+	// A full Redis accepts the schedulers' heartbeats, but not their job reports. A blocked probe must not make this
+	// read time out.
+	probeCtx, cancel := context.WithTimeout(ctx, c.cache.timeout/2)
+	defer cancel()
+	if len(s.Members) == 0 || (hasUnreported && c.WriteRefusal(probeCtx) != nil) {
 		limit = forgetAfter
 	}
 

@@ -304,3 +304,25 @@ func TestSchedulersGetGracePeriodAfterOutage(t *testing.T) {
 		})
 	})
 }
+
+func TestUnreportedJobIsHiddenUnlessRedisIsFull(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	synctest.Test(t, func(t *testing.T) {
+		locks := newLocks(t, server, "")
+		addReportJob(t, server, "every 1h")
+		const reportedHourAgo = 90*24*time.Hour - time.Hour // each report resets the TTL to 90 days
+		server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", fmt.Sprint(reportedHourAgo.Milliseconds()))
+		startScheduler(t, locks, "nightly", dailyJob("sweep", nil))
+		synctest.Wait()
+		require.ErrorIs(t, newCollector(t, locks).Job(t.Context(), "nightly", "report").Err, monitor.ErrNotFound)
+
+		server.Do(t, "CONFIG", "SET", "maxmemory", "1")
+		defer server.Do(t, "CONFIG", "SET", "maxmemory", "0")
+		nightly := newCollector(t, locks).Schedule(t.Context(), "nightly")
+
+		require.NoError(t, nightly.Err)
+		assert.Len(t, nightly.Value.Jobs, 2)
+		assert.False(t, nightly.Value.CheckJob("report").OK)
+	})
+}
