@@ -117,6 +117,10 @@ func (s *Flush) exceeds(lagLimit, scanLimit time.Duration) (isLagging, isScanLat
 
 // failOverdueStates marks the states that explain an excessive delay as failures, so that the states agree with Health.
 func (s *Flush) failOverdueStates() {
+	if s.IsPaused() {
+		return // a planned delay fails only the job's own check, not the overview's
+	}
+
 	isLagging, isScanLate := s.exceeds(s.LagLimit(), DefaultMaxAge)
 	if s.expectedInterval() == 0 && s.States[0].Name == StateBehind {
 		isLagging = false // the job may just be sleeping: workers before 0.8 and custom loops report no interval

@@ -134,7 +134,6 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 		{name: "takeover within a long interval", interval: long, lag: long, isTakeover: true, wantOK: true},
 		{name: "stuck takeover", interval: time.Second, lag: long, isTakeover: true},
 		{name: "short pause", interval: time.Second, lag: time.Minute, pauses: []flush.Pause{{}}, wantOK: true},
-		{name: "long pause", interval: time.Second, lag: long, pauses: []flush.Pause{{}}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -151,6 +150,33 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 			assert.Equal(t, overview.Check().OK, tt.wantOK)
 			assert.True(t, job.Check(tt.lag).OK, "an explicit limit replaces the default")
 			assert.False(t, job.Check(tt.lag-time.Second).OK, "an explicit limit ignores the interval")
+		})
+	}
+}
+
+func TestLongPauseFailsOnlyTheJobsOwnCheck(t *testing.T) {
+	tests := []struct {
+		name           string
+		pause          flush.Pause
+		parked         int
+		wantOverviewOK bool
+	}{
+		{name: "paused job", wantOverviewOK: true},
+		{name: "paused job with a parked key", parked: 1},
+		{name: "paused mapping", pause: flush.Pause{Table: "post"}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			worker := flush.Member{Epoch: 1, Ready: true, Interval: time.Second, ScanDelays: map[string]time.Duration{"post": time.Hour}}
+			status := flush.Status{
+				Epoch: 1, Dirty: 1, Oldest: time.Hour, Parked: tt.parked,
+				Pauses: []flush.Pause{tt.pause}, Members: []flush.Member{worker},
+			}
+
+			job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: true}, now)
+
+			assert.False(t, job.Health().OK)
+			assert.Equal(t, overviewOf(job).Check().OK, tt.wantOverviewOK)
 		})
 	}
 }
