@@ -23,7 +23,7 @@ import (
 //   - Backlogs counts the entries of Take mappings. Busy is a part of that total.
 type Status struct {
 	Dirty    int           // keys waiting to be flushed, including Unaged, Waiting, Held and Stranded
-	Oldest   time.Duration // the age of the oldest pending change
+	Oldest   time.Duration // the age of the oldest pending change, not counting an orphan's expected wait
 	Unaged   int           // dirty keys of unknown age, which the application added to a dirty set
 	Waiting  int           // dirty keys awaiting a retry because of a locked row or a missing parent row
 	Held     []Held        // dirty keys held back for mappings that are or were paused
@@ -229,10 +229,10 @@ func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 		s.lastBusyID = max(s.lastBusyID, busy.LastID)
 
 		// An entry's ID is also a Unix time in microseconds.
-		age := now.Sub(time.UnixMicro(busy.FirstID))
+		lag := now.Sub(time.UnixMicro(busy.FirstID)) - busy.Grace
 		backlog := s.findOrAddBacklog(mapping)
 		backlog.Entries += busy.Entries
-		backlog.Oldest = max(backlog.Oldest, age)
+		backlog.Oldest = max(backlog.Oldest, lag)
 	}
 }
 

@@ -287,6 +287,10 @@ type BusyList struct {
 	Entries int   `json:"entries"`
 	FirstID int64 `json:"first"`
 	LastID  int64 `json:"last"`
+
+	// Grace is how much of the time since FirstID isn't lag, because orphans are expected to wait. Releases up to 0.9
+	// neither store nor read it.
+	Grace time.Duration `json:"grace,omitempty"`
 }
 
 // Text returns the count as it is stored, or "" if there is nothing to count.

@@ -1,6 +1,7 @@
 package retry
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -54,6 +55,15 @@ func (l *WaitList) TryWaitForParent(
 	default:
 		return plan.waitsBeforeParking(change)
 	}
+}
+
+// GrantGrace records that a consumed entry is expected to wait until end, by the Redis clock, so that only the time
+// after that is lag. Each attempt must renew the grant, but can't extend it.
+func (p *Plan) GrantGrace(change *batch.Change, end time.Time) {
+	if p.graceEnds == nil {
+		p.graceEnds = make(map[int64]time.Time)
+	}
+	p.graceEnds[change.Taken.ID] = cmp.Or(p.entryOf(change).graceEnd, end)
 }
 
 // StaysParked reports whether a change is the retry of a parked entry that a failure leaves parked, so that it has

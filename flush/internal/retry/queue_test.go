@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -112,4 +113,45 @@ func TestBacklogReportsOldestAndNewestEntry(t *testing.T) {
 	f.nextBatch(0)
 
 	assert.Equal(t, f.queue.Backlog()["orders"], ledger.BusyList{Entries: 3, FirstID: entryID(0), LastID: entryID(2)})
+}
+
+func TestGraceCoversOnlyTheOrphansOwnWait(t *testing.T) {
+	const grace = 5 * time.Minute
+	retryOrphan := func(f *fixture) {
+		f.nextBatch(retry.MinDelay)
+		f.list.PostponeForParent(f.batch, &f.plan, f.consumedRow(0))
+	}
+	cases := map[string]struct {
+		then func(*fixture)
+		want time.Duration
+	}{
+		"a reload keeps it": {want: grace, then: func(f *fixture) {
+			f.queue.AddWaiting(&dialect.ParkedEntry{ID: entryID(0), Code: batch.CodeBusy}, "orders")
+		}},
+		"a renewal doesn't extend it": {want: grace, then: func(f *fixture) {
+			retryOrphan(f)
+			f.plan.GrantGrace(f.consumedRow(0), f.now.Add(grace))
+		}},
+		"an attempt without a renewal ends it": {want: 0, then: retryOrphan},
+		"an entry behind the orphan lags": {want: time.Second, then: func(f *fixture) {
+			next := f.consumedRow(time.Second.Microseconds())
+			next.AwaitRow()
+			f.park(next)
+		}},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture()
+			orphan := f.consumedRow(0)
+			f.plan.GrantGrace(orphan, start.Add(grace))
+			f.list.PostponeForParent(f.batch, &f.plan, orphan)
+			f.park(orphan)
+			f.nextBatch(0)
+
+			tc.then(f)
+			f.nextBatch(0)
+
+			assert.Equal(t, f.queue.Backlog()["orders"].Grace, tc.want)
+		})
+	}
 }

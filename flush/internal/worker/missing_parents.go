@@ -143,6 +143,9 @@ func (h *missingParentHandler) handle(ctx context.Context, change *batch.Change,
 
 	prospect, parkedBy := s.lookForParents(ctx, h.batch, change, missing)
 	if s.waiting.TryWaitForParent(retries, change, prospect, time.Now(), h.batch.Control.ReadAt()) {
+		if end := h.expectedWaitEnd(change, missing); !end.IsZero() {
+			retries.GrantGrace(change, h.batch.Control.ReadAt().Add(time.Until(end)))
+		}
 		if needsTx := s.waiting.PostponeForParent(h.batch.Batch, retries, change); needsTx {
 			h.addToNextTx(change)
 		}
@@ -157,6 +160,30 @@ func (h *missingParentHandler) handle(ctx context.Context, change *batch.Change,
 	default:
 		return h.dropUnlessMisconfigured(ctx, change, missing)
 	}
+}
+
+// expectedWaitEnd returns until when an orphan is kept only in case a periodic scan finds a late parent. It returns the
+// zero time if there is no such wait, or if the change may be valid, because its parent may be unwritten or uncommitted.
+func (h *missingParentHandler) expectedWaitEnd(change *batch.Change, missing batch.MissingParents) (end time.Time) {
+	if !change.IsConsumed() || !change.Route.DropsMissingParents {
+		return time.Time{}
+	}
+	retries := &h.batch.taken.Retries
+	readAt := h.session.waiting.FirstRead(retries, change)
+	for _, search := range h.session.parents.byChild[change.Route] {
+		mayLackRow := slices.Contains(missing, search.table) || slices.Contains(missing, dialect.UnknownTable)
+		if !mayLackRow || !search.refreshedAt.Equal(retries.ReadAt) {
+			continue
+		}
+		mayBeUnwritten := search.hasInserters() && (!search.writtenUpTo.After(readAt) || search.parkedBy != "")
+		if mayBeUnwritten || search.mayBeUncommitted || search.listErr != nil {
+			return time.Time{}
+		}
+		if horizon := search.horizon(readAt); search.scanGrace() > 0 && horizon.After(end) {
+			end = horizon
+		}
+	}
+	return end
 }
 
 // parkAsRejected parks a dirty key in Redis, or has the next transaction park a consumed entry in the database.

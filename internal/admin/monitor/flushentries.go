@@ -38,9 +38,9 @@ func (s *Flush) Scans() []flush.ScanResult {
 	return nil
 }
 
-// hasBacklog reports whether the active worker has a backlog for a mapping.
+// hasBacklog reports whether the active worker has a backlog for a mapping that counts as lag.
 func (s *Flush) hasBacklog(table string) bool {
-	return slices.ContainsFunc(s.Backlogs, func(b FlushBacklog) bool { return b.Table == table && b.Entries > 0 })
+	return slices.ContainsFunc(s.Backlogs, func(b FlushBacklog) bool { return b.Table == table && b.Entries > 0 && b.OldestSeconds > 0 })
 }
 
 // isPolling reports whether the active worker has written everything that its latest scans found, and is still

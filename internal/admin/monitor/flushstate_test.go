@@ -201,3 +201,12 @@ func TestOverviewToleratesLagIfIntervalIsUnknown(t *testing.T) {
 	assert.True(t, overviewOf(job).Check().OK, "the lag may be within the unknown interval")
 	assert.False(t, job.Health().OK, "the job's own check keeps its limit of one minute")
 }
+
+func TestWaitingOrphanDoesNotHideOverdueScan(t *testing.T) {
+	worker := flush.Member{Epoch: 1, Ready: true, ScanDelays: map[string]time.Duration{"event": time.Hour}}
+	status := flush.Status{Epoch: 1, Busy: 1, Backlogs: []flush.Backlog{{Table: "event", Entries: 1}}, Members: []flush.Member{worker}}
+
+	job := NewFlush(Origin{}, "events", status, lockkeeper.State{Held: true}, now)
+
+	assert.False(t, job.Health().OK)
+}
