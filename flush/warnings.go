@@ -30,6 +30,12 @@ func (e *Engine) warnOfSettings() {
 
 // warnOfServers logs the settings of Redis and the database that would give wrong data. The job runs regardless.
 func (e *Engine) warnOfServers(ctx context.Context) {
+	if flushstate.IsAmbiguousPrefix(e.cfg.Prefix) {
+		if hasSlotKeys, err := e.job.Redis.HasRemoteKeys(ctx); err == nil && hasSlotKeys {
+			e.job.WarnOnce("", flushstate.AmbiguousPrefixWarning, "prefix", e.cfg.Prefix)
+		}
+	}
+
 	// The binary makes stricter checks, and words its advice for a config file.
 	if isBinary := e.cfg.FileCommand != nil; isBinary {
 		return

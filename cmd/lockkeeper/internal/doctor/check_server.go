@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
@@ -111,6 +112,15 @@ func checkCluster(f *Facts) []Finding {
 	}
 
 	return pass("all hash slots are served")
+}
+
+func checkPrefix(f *Facts) []Finding {
+	isCluster := f.Topology == cli.Cluster || f.Info["cluster_enabled"] == "1"
+	if !isCluster || !flushstate.IsAmbiguousPrefix(f.Prefix) {
+		return nil
+	}
+
+	return problem(Warning, flushstate.AmbiguousPrefixCause, flushstate.AmbiguousPrefixRisk, flushstate.AmbiguousPrefixFix)
 }
 
 func checkPermissions(f *Facts) []Finding {

@@ -37,6 +37,7 @@ var checks = []struct {
 	{"latency", checkLatency},
 	{"stalls", checkStalls},
 	{"keys", checkKeys},
+	{"prefix", checkPrefix},
 	{"password", checkPassword},
 	{"encryption", checkEncryption},
 	{"connections", checkConnections},

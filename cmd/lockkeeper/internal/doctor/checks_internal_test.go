@@ -466,6 +466,12 @@ var problemCases = map[string][]struct {
 		{level: Warning, want: "idle for 3 s", setup: func(f *Facts) { f.Config["timeout"] = "3" }},
 		{level: Warning, want: "add read_timeout=1s", setup: func(f *Facts) { f.Advice = "add read_timeout=1s" }},
 	},
+	"prefix": {
+		{level: Warning, want: "ends in a digit", setup: func(f *Facts) {
+			f.Topology = cli.Cluster
+			f.Prefix = "{shop2}"
+		}},
+	},
 	"subscriptions": {
 		{level: Warning, want: "tcp-keepalive 0", setup: func(f *Facts) { f.Config["tcp-keepalive"] = "0" }},
 		{level: Warning, want: "once 1024 bytes of messages are buffered", setup: func(f *Facts) {
@@ -534,7 +540,7 @@ func TestHealthyServerPassesAllChecks(t *testing.T) {
 	}
 
 	for _, c := range checks {
-		if c.id != sentinelCheck && c.id != "crontab" {
+		if c.id != sentinelCheck && c.id != "crontab" && c.id != "prefix" {
 			assert.True(t, slices.Contains(reported, c.id), "no finding from check", c.id)
 		}
 	}

@@ -142,6 +142,15 @@ func TestDoctorWarnsIfAskingIsDenied(t *testing.T) {
 	assertFinding(t, report, "rights", doctor.Warning, "ACL SETUSER default +asking")
 }
 
+func TestDoctorWarnsOfTrailingDigitInPrefixOnCluster(t *testing.T) {
+	t.Parallel()
+	node := redistest.StartCluster(t, 1, 0)[0]
+
+	report := diagnose(t, cli.ExitOK, "--redis", clitest.ClusterURL(node), "--prefix", "shop2")
+
+	assertFinding(t, report, "prefix", doctor.Warning, "ends in a digit")
+}
+
 func TestDoctorReportsClusterWithoutSlots(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))

@@ -21,6 +21,7 @@ type Facts struct {
 	Takes    bool             // the flush job has take mappings
 	Required acl.Requirements // permissions that the Redis user needs
 	User     string           // Redis user name
+	Prefix   string           // Lockkeeper's key prefix
 	Follow   Follow
 	Trials   Trials
 	Unseen   []string // see flushstate.Server.Unseen

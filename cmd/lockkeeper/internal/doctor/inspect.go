@@ -71,6 +71,7 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 
 	f := &Facts{Address: t.Address, Server: t.Server.Addr, Topology: t.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: t.TTL, Required: t.Required, Flush: t.Flush, Takes: t.Takes}
 	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(t.Server.Username, "default"), t.Locks, t.TTLGiven, t.HasFile
+	f.Prefix = t.Prefix
 	if err := t.withTimeout(ctx, func(ctx context.Context) (err error) {
 		t.scriptKeys, err = t.findScriptKeys(ctx, t.Node)
 		return err

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -77,6 +78,10 @@ func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
 
 	if k.Server.IsClusterNode(ctx, k.Prefix) {
 		return cli.Usagef("%s is one node of a Redis Cluster, and the others may have unwritten entries; use a redis-cluster:// URL", k.Server.Address)
+	}
+
+	if k.Server.Topology() == cli.Cluster && flushstate.IsAmbiguousPrefix(k.Prefix) {
+		fmt.Fprintln(k.Stderr, "warning: "+flushstate.AmbiguousPrefixWarning)
 	}
 
 	unflushed := ""
