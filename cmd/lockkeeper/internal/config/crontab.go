@@ -79,9 +79,10 @@ type crontabReader struct {
 	number int
 	line   string
 
-	env    []string
-	shell  string
-	jitter time.Duration
+	env         []string // the variables of the latest entry; jobs share this slice
+	assignments []string // those that have been set since
+	shell       string
+	jitter      time.Duration
 }
 
 // failHere records an error at the first occurrence of part in the current line.
@@ -184,8 +185,27 @@ func (r *crontabReader) set(name, value string) {
 		r.jitter = time.Duration(minutes) * time.Minute
 	}
 
-	r.env = slices.DeleteFunc(slices.Clone(r.env), func(v string) bool { return strings.HasPrefix(v, name+"=") })
-	r.env = append(r.env, name+"="+value)
+	r.assignments = append(r.assignments, name+"="+value)
+}
+
+// applyAssignments replaces r.env with a copy that has the last assignment of each variable.
+func (r *crontabReader) applyAssignments() {
+	if len(r.assignments) == 0 {
+		return
+	}
+
+	var env []string
+	isSet := make(map[string]bool)
+	for _, assignment := range slices.Backward(slices.Concat(r.env, r.assignments)) {
+		if name, _, _ := strings.Cut(assignment, "="); !isSet[name] {
+			isSet[name] = true
+			env = append(env, assignment)
+		}
+	}
+
+	slices.Reverse(env)
+	r.env = env
+	r.assignments = nil
 }
 
 // setZone sets the time zone of the lines below.

@@ -46,6 +46,7 @@ func (r *crontabReader) command(line string) {
 		return
 	}
 
+	r.applyAssignments()
 	when := r.readTimes(times, nextWord, r.Name+" "+trimEnd(id))
 	if when == nil || (r.HasUsers && !r.checkUser(user)) {
 		return

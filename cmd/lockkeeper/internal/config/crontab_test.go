@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -457,4 +458,24 @@ func FuzzParseCrontab(f *testing.F) {
 
 		assert.NoError(t, trySchedule(s.Name, s.Work(nil)...), string(text))
 	})
+}
+
+// Unlike the elapsed time, the allocated memory doesn't depend on the host's load.
+func TestCrontabVariablesTakeLinearWork(t *testing.T) {
+	const variables, maxBytesEach = 10_000, 30_000
+	var text strings.Builder
+	for i := range variables {
+		fmt.Fprintf(&text, "V%d=old\n", i)
+	}
+	text.WriteString("@daily first\nV0=new\n@daily second\n")
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	s := mustParseCrontab(t, text.String(), Crontab{})
+	runtime.ReadMemStats(&after)
+
+	assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/variables, maxBytesEach)
+	assert.Equal(t, s.Jobs[0].Env[0], "V0=old")
+	require.Equal(t, len(s.Jobs[1].Env), variables)
+	assert.Equal(t, s.Jobs[1].Env[variables-1], "V0=new")
 }
