@@ -52,12 +52,9 @@ func (r *Retrier) Do(ctx context.Context, read func() error) error {
 // OutageErr returns the last Redis error if Do's context was canceled or expired during an outage, or nil.
 func (r *Retrier) OutageErr() error { return r.outageErr }
 
-// HasSeenOutage reports whether Redis has recovered from an outage, in which it may have lost data.
-func (r *Retrier) HasSeenOutage() bool { return !r.recoveredAt.IsZero() }
-
 // IsRecovering reports whether Redis recovered so recently that other processes may not have noticed yet.
 func (r *Retrier) IsRecovering() bool {
-	return r.HasSeenOutage() && time.Since(r.recoveredAt) < recoveryPeriod
+	return !r.recoveredAt.IsZero() && time.Since(r.recoveredAt) < recoveryPeriod
 }
 
 // IsTransient reports whether an error from Server.Explain may resolve without intervention.

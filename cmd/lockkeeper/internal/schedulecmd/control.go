@@ -177,6 +177,7 @@ const maxPolledRuns = 100
 // await waits for the run triggered at the given time, or one that replaced it, to finish. If its scheduler
 // crashes, await returns once Redis shows the run as lost.
 func (c *console) await(ctx context.Context, job string, triggeredAt time.Time) (*schedule.Run, error) {
+	isAwaited := func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(triggeredAt) }
 	for isOver, wasMissing := false, false; ; {
 		runs, err := c.pollHistory(ctx, job, min(c.History, maxPolledRuns))
 		if err != nil {
@@ -193,8 +194,9 @@ func (c *console) await(ctx context.Context, job string, triggeredAt time.Time) 
 			runs = append(runs, *j.LastRun())
 		}
 
-		i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(triggeredAt) })
-		isMissing := i < 0 && j.Request == nil && j.Current() == nil && c.retrier.HasSeenOutage()
+		i := slices.IndexFunc(runs, isAwaited)
+		isRunning := j.Current() != nil && isAwaited(*j.Current())
+		isMissing := i < 0 && j.Request == nil && !isRunning
 		if isMissing && wasMissing { // one miss is not enough: the run may have finished between the two reads
 			return nil, fmt.Errorf("the trigger for %s is gone from Redis, which may have lost data; check the schedulers' logs to see whether it ran", job)
 		}

@@ -110,6 +110,30 @@ func TestWaitsEndIfRedisHasLostTheRun(t *testing.T) {
 	assertExit(t, w.stop, cli.ExitFailed, "its result is not in the history")
 }
 
+func TestTriggerWaitEndsIfRequestIsLostBetweenPolls(t *testing.T) {
+	t.Parallel()
+	losses := map[string][]string{
+		"all data":         {"FLUSHALL"},
+		"only the request": {"HDEL", "lockkeeper:schedule:{nightly/slow}:state", "trigger"},
+	}
+	for name, command := range losses {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFleet(t, slowJob)
+			f.startAndWait()
+			defer f.touch(".go")
+			f.schedule("trigger slow").Assert(t, cli.ExitOK, "triggered", "")
+			f.waitForStatus("the job runs", func(s *status) bool { return s.Jobs[0].Running != nil })
+			trigger := clitest.Start(t, nil, f.args("trigger slow --wait")...)
+			f.waitForStatus("a second run is queued", func(s *status) bool { return s.Jobs[0].Request != nil })
+
+			f.server.Do(t, command...)
+
+			assertExit(t, trigger, cli.ExitFailed, "is gone from Redis")
+		})
+	}
+}
+
 func TestWaitsEndOnPermissionError(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, slowJob)
