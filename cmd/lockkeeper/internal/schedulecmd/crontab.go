@@ -73,7 +73,19 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 	}
 
 	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: localHost{a.Env["PATH"]}}
-	parse := func(text []byte, file string) (*config.Schedule, error) { return parseCrontab(text, file, o) }
+	parse := func(text []byte, file string) (*config.Schedule, error) {
+		s, err := parseCrontab(text, file, o)
+		if err != nil {
+			return nil, err
+		}
+
+		if a.Env["TZ"] == "" {
+			noteIgnoredZoneFile(s, localZoneFile, a.Clock())
+		}
+
+		noteMissingHomes(s)
+		return s, nil
+	}
 	return &source{path: file, text: text, parse: parse}, nil
 }
 
@@ -106,10 +118,8 @@ func (localHost) HasUser(name string) bool {
 }
 
 func (h localHost) HasProgram(name string, env []string) bool {
-	for _, v := range env {
-		if path, ok := strings.CutPrefix(v, "PATH="); ok {
-			h.path = path
-		}
+	if path, ok := lookupVariable(env, "PATH"); ok {
+		h.path = path
 	}
 
 	return slices.ContainsFunc(filepath.SplitList(h.path), func(dir string) bool {
@@ -118,12 +128,14 @@ func (h localHost) HasProgram(name string, env []string) bool {
 	})
 }
 
+const localZoneFile = "/etc/localtime"
+
 // localZone returns this host's time zone under a name that hosts can compare, or nil if the name is unknown. tz is
 // the value of TZ.
 func localZone(tz string) *time.Location {
 	name := strings.TrimPrefix(tz, ":")
 	if name == "" {
-		link, err := os.Readlink("/etc/localtime")
+		link, err := os.Readlink(localZoneFile)
 		if text, terr := textfile.ReadFile("/etc/timezone", textfile.MaxBytes); err != nil && terr == nil {
 			link = strings.TrimSpace(string(text))
 		} else if _, offset := time.Now().Zone(); os.IsNotExist(err) && offset == 0 { // as in containers
@@ -181,16 +193,21 @@ func withCronDefaults(job *config.Command) (*config.Command, error) {
 	}
 
 	here.Env = append(env, job.Env...)
-	here.Dir = u.HomeDir
-	for _, v := range job.Env {
-		if home, ok := strings.CutPrefix(v, "HOME="); ok {
-			here.Dir = home
-		}
-	}
-
+	here.Dir, _ = lookupVariable(here.Env, "HOME")
 	if _, err := os.Stat(here.Dir); err != nil { // system users may have no home directory
 		here.Dir = "/"
 	}
 
 	return &here, nil
+}
+
+// lookupVariable returns a variable's last value in a list of NAME=VALUE pairs.
+func lookupVariable(env []string, name string) (value string, isSet bool) {
+	for _, pair := range slices.Backward(env) {
+		if value, ok := strings.CutPrefix(pair, name+"="); ok {
+			return value, true
+		}
+	}
+
+	return "", false
 }

@@ -160,7 +160,7 @@ func TestCrontabLineRunsAsItsUser(t *testing.T) {
 	args := []string{"--crontab", file, "--crontab-users", "--redis", server.URL()}
 	process := clitest.Start(t, nil, append([]string{"schedule", "run"}, args...)...)
 	process.WaitForLog("started")
-	name := strings.Split(clitest.Run(t, append([]string{"schedule", "check"}, args...)...).Stdout, "\n")[2]
+	name := strings.Split(clitest.Run(t, append([]string{"schedule", "check"}, args...)...).Stdout, "\n\n")[1]
 	name, _, _ = strings.Cut(name, ":")
 	redistest.WaitFor(t, "the scheduler is registered", func() bool {
 		return strings.HasPrefix(clitest.Run(t, append([]string{"schedule", "ls"}, args...)...).Stdout, "OK: ")

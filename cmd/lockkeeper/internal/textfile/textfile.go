@@ -76,9 +76,14 @@ func ReadAnyEncoding(name string) ([]byte, error) {
 	return open(name, func(f *os.File) ([]byte, error) { return Read(f, MaxBytes) })
 }
 
+// ReadBytes reads a file without any conversion.
+func ReadBytes(name string) ([]byte, error) {
+	return open(name, func(f *os.File) ([]byte, error) { return readAll(f, MaxBytes) })
+}
+
 // ReadPassword reads a file that contains only a password.
 func ReadPassword(name string) (string, error) {
-	data, err := open(name, func(f *os.File) ([]byte, error) { return readAll(f, MaxBytes) })
+	data, err := ReadBytes(name)
 	return Password(string(data)), err
 }
 
