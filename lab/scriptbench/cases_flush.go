@@ -109,7 +109,7 @@ func chunkCases(l *limits) []benchCase {
 		{script: ledgerDir + "/lua/present.lua", what: "one key", fill: data(1), keys: perKey(nil, 1), wantPrefix: "1"},
 		{script: ledgerDir + "/lua/rewind.lua", what: rig.Thousands(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
 			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), wantPrefix: strconv.Itoa(chunk)},
-		{script: ledgerDir + "/lua/fields.lua", what: rig.Thousands(chunk) + " slots of a full table of parked keys", fill: parked,
+		{script: sourceDir + "/lua/fields.lua", what: rig.Thousands(chunk) + " slots of a full table of parked keys", fill: parked,
 			keys: []string{k.Parked}, args: []string{"0", strconv.Itoa(chunk)}, wantPrefix: "["},
 		{script: ledgerDir + "/lua/pick.lua", what: rig.Thousands(chunk) + " parked keys to forget", fill: parked,
 			keys: []string{k.Parked}, args: append([]string{"drop"}, park(chunk)[2:]...), wantPrefix: strconv.Itoa(chunk)},

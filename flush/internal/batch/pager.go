@@ -107,6 +107,10 @@ func (p *Pager) forgetKey(key string) {
 // addPage adds the changes for one page of a Redis key.
 func (p *Pager) addPage(b *Batch, r *route.Route, mark ledger.Mark, page *source.ItemPage) {
 	progress := p.resumeOrRestart(mark)
+	if page.Restarted {
+		progress.digest = 0
+		progress.seen = nil
+	}
 	progress.Next = page.Next
 	progress.digest = progress.digest.Add(page.Items)
 	progress.seen = appendPage(progress.seen, r, page.Items)

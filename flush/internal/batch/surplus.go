@@ -98,7 +98,8 @@ func (c *Contents) newDelete(primaryKey []any) Change {
 }
 
 // dropUnconfirmedDeletes reads a multi-page Redis key again, and keeps a delete for that key only if both reads agree
-// on it. A paged read can miss an entry that moves within its list, or if Redis fails over between pages.
+// on it. A paged read can miss an entry that moves within its list, or if a Redis that hides its run_id fails over
+// between pages.
 func (b *Batch) dropUnconfirmedDeletes(
 	ctx context.Context, j *job.Job, db RowFinder, contents *Contents, deletes []Change,
 ) ([]Change, error) {

@@ -100,6 +100,11 @@ func (l *Ledger) EachDigest(ctx context.Context, mappingName string, f func(keys
 	return l.scanHash(ctx, l.keys.Digests(mappingName), f)
 }
 
+// EachDigestPage is like EachDigest, for a caller that counts keys and must know when the scan starts over.
+func (l *Ledger) EachDigestPage(ctx context.Context, mappingName string, f func(source.FieldPage) error) error {
+	return l.scanHashPages(ctx, l.keys.Digests(mappingName), f)
+}
+
 // ReadDigests returns the stored digest of each key of a mapping, or "" if it has none.
 func (l *Ledger) ReadDigests(ctx context.Context, mappingName string, keys []string) ([]string, error) {
 	digests, err := l.getTexts(ctx, l.keys.Digests(mappingName), keys)

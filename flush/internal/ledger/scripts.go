@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
@@ -91,10 +90,7 @@ func (r keyRun) keyCount() int { return len(r.local) + len(r.remoteArgs)/2 }
 
 // Most of the ledger's records are fields of Redis hashes. These helpers read and encode them.
 
-var (
-	fieldsScript     = loadScript("fields") // runs HSCAN
-	hashFieldsScript = loadScript("pick")   // gets, sets or deletes the given fields
-)
+var hashFieldsScript = loadScript("pick") // gets, sets or deletes the given fields
 
 // The operations that hashFieldsScript performs on a hash.
 const (
@@ -127,42 +123,36 @@ func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) (
 // scanHash calls visit with all fields of a hash, about source.MaxKeys at a time, until visit returns an
 // error. It may pass a field twice.
 func (l *Ledger) scanHash(ctx context.Context, hash string, visit func(fields, values []string) error) error {
-	// HSCAN starts at cursor 0, and returns that cursor again with the last page.
-	cursor := "0"
+	return l.scanHashPages(ctx, hash, func(page source.FieldPage) error { return visit(page.Fields, page.Values) })
+}
+
+// scanHashPages is like scanHash, but lets visit see when the scan starts over.
+func (l *Ledger) scanHashPages(ctx context.Context, hash string, visit func(source.FieldPage) error) error {
+	var cursor string
 	for {
-		fields, values, next, err := l.readHashPage(ctx, hash, cursor)
+		page, err := l.redis.ReadFieldPage(ctx, hash, cursor)
 		if err != nil {
 			return err
 		}
-		if err := visit(fields, values); err != nil {
+		if err := visit(page); err != nil {
 			return err
 		}
-		if next == "0" {
+		if page.Next == "" {
 			return nil
 		}
-		cursor = next
+		cursor = page.Next
 	}
 }
 
-// readHashPage returns some fields of a hash with their values, and the next cursor.
+// readHashPage returns some fields of a hash with their values, and the next cursor, which is "" after the last page.
 func (l *Ledger) readHashPage(
 	ctx context.Context, hash, cursor string,
 ) (fields, values []string, next string, err error) {
-	// The reply is that of HSCAN: the next cursor, then a list of alternating fields and values.
-	const replyLength = 2
-	pageSize := strconv.Itoa(source.MaxKeys)
-	reply, err := l.redis.EvalList(ctx, fieldsScript, replyLength, []string{hash}, cursor, pageSize)
+	page, err := l.redis.ReadFieldPage(ctx, hash, cursor)
 	if err != nil {
 		return nil, nil, cursor, err
 	}
-
-	next = fmt.Sprint(reply[0])
-	pairs := script.Texts(reply[1])
-	for i := 0; i+1 < len(pairs); i += 2 {
-		fields = append(fields, pairs[i])
-		values = append(values, pairs[i+1])
-	}
-	return fields, values, next, nil
+	return page.Fields, page.Values, page.Next, nil
 }
 
 // encodeRecord returns a record as JSON. Records contain only strings, numbers and valid times, so encoding

@@ -52,6 +52,9 @@ func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]st
 
 	err := v.Job.Redis.WalkPages(ctx, mapper.Type, keys, func(pages []source.ItemPage) error {
 		for _, page := range pages {
+			if page.Restarted {
+				delete(runningSums, page.Key)
+			}
 			sum := runningSums[page.Key].Add(page.Items)
 			runningSums[page.Key] = sum
 

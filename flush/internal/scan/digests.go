@@ -100,6 +100,9 @@ type pageDigester struct {
 }
 
 func (d *pageDigester) add(page *source.ItemPage) {
+	if page.Restarted {
+		delete(d.sums, page.Key)
+	}
 	d.sums[page.Key] = d.sums[page.Key].Add(page.Items)
 
 	keyIsMissing := page.Type == ""

@@ -21,6 +21,10 @@ type ItemPage struct {
 	Size  int    // the number of items in the whole key
 	Items []rows.Item
 	Next  string // the cursor of the next page; "" after the last one
+
+	// Restarted says that this is a first page again, because the cursor came from another server process (see
+	// cursor.lua). The items of earlier pages will be repeated.
+	Restarted bool
 }
 
 // itemCost is the overhead in bytes that a Budget counts for each item, because the item becomes a row. It must match the

@@ -43,6 +43,7 @@ const (
 	pageType = iota
 	pageSize
 	pageCursor
+	pageRestarted
 	pageItems // the first of any number of item lists
 )
 
@@ -69,18 +70,19 @@ func (req pageRequest) parseReply(reply any) ([]ItemPage, error) {
 	return pages, nil
 }
 
-// parsePage parses the page of one key, such as {"set", 900, "17", {"a", "b"}, {"c"}}.
+// parsePage parses the page of one key, such as {"set", 900, "17@RUN_ID", 0, {"a", "b"}, {"c"}}.
 func (req pageRequest) parsePage(key string, parts []any) ItemPage {
 	page := ItemPage{Key: key}
 	if parts[pageType] != "none" {
 		page.Type, _ = parts[pageType].(string)
 	}
-	hasCursor := len(parts) > pageCursor
+	hasCursor := len(parts) >= pageItems
 	if !hasCursor { // the key is missing, or has another type
 		return page
 	}
 
 	page.Size = int(script.Number(parts[pageSize]))
+	page.Restarted = script.Number(parts[pageRestarted]) == 1
 	if parts[pageCursor] != "0" {
 		page.Next, _ = parts[pageCursor].(string)
 	}

@@ -5,7 +5,7 @@
 --   {result, ..., cost}   one result per key, in order, until the item or byte budget is used up
 --   cost                  just the number, if it exceeds maxCost; the items are withheld
 -- The cost estimates the caller's memory use in bytes. A result is one of:
---   {type, total items in the key, next cursor or '0' at the end, chunk, ...}
+--   {type, total items in the key, next cursor or '0' at the end, 1 if the scan started over or else 0, chunk, ...}
 --   {type}                the key is missing ('none') or has another type
 -- A chunk is a flat list of items. Each hash field is followed by its value, and each sorted set member by its score.
 local dataKeys      = KEYS
@@ -24,6 +24,8 @@ local SCAN_COMMANDS = {hash = 'HSCAN', set = 'SSCAN', zset = 'ZSCAN'}
 local scanCommand = SCAN_COMMANDS[wantedType]
 local stringsPerItem = (wantedType == 'hash' or wantedType == 'zset') and 2 or 1
 
+-- include: cursor.lua
+
 -- readChunk returns the next cursor and about count items. A list's cursor is an index.
 local function readChunk(key, cursor, count)
   if scanCommand then
@@ -36,7 +38,8 @@ local function readChunk(key, cursor, count)
   return string.format('%d', cursor + count), elements
 end
 
-local TYPE, SIZE, CURSOR = 1, 2, 3 -- positions in a result
+local TYPE, SIZE, CURSOR, RESTARTED = 1, 2, 3, 4 -- positions in a result
+local server = {}
 local reply, cost, chunkSize = {}, 0, FIRST_COUNT
 for i = 1, #dataKeys do
   local key = dataKeys[i]
@@ -45,6 +48,10 @@ for i = 1, #dataKeys do
   if result[TYPE] == wantedType then
     result[SIZE] = redis.call(SIZE_COMMANDS[wantedType], key)
     result[CURSOR] = ARGV[CURSOR_OFFSET + i]
+    result[RESTARTED] = 0
+    if scanCommand and result[CURSOR] ~= '0' then
+      result[CURSOR], result[RESTARTED] = resumeCursor(server, result[CURSOR])
+    end
     local isAtEnd = false
     while itemsLeft > 0 and bytesLeft > 0 and not isAtEnd do
       local cursor, chunk = readChunk(key, result[CURSOR], chunkSize)
@@ -65,6 +72,9 @@ for i = 1, #dataKeys do
       -- Assume that the next items are about as large as these.
       local itemsThatFit = math.floor(bytesLeft * (chunkItems + 1) / chunkBytes)
       chunkSize = math.max(1, math.min(MAX_COUNT_GROWTH * chunkSize, itemsLeft, itemsThatFit))
+    end
+    if scanCommand then
+      result[CURSOR] = bindCursor(server, result[CURSOR])
     end
   end
   if itemsLeft <= 0 or bytesLeft <= 0 then

@@ -71,11 +71,10 @@ repeat
   count = math.min(MAX_COUNT, maxScanned - scanned, keysThatFit)
 until cursor == '0' or count < MIN_COUNT
 
+-- include: cursor.lua
+
 local runId = ''
 if startCursor ~= '0' or cursor ~= '0' then
-  local ok, info = pcall(redis.call, 'INFO', 'server')
-  if ok and type(info) == 'string' then
-    runId = string.match(info, 'run_id:(%x+)') or ''
-  end
+  runId = readRunId()
 end
 return {cursor, redis.call('DBSIZE'), matches, runId, scanned}
