@@ -1,6 +1,8 @@
 package flush_test
 
 import (
+	"context"
+	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +21,34 @@ func forgetJob(env *flushtest.Env) error {
 	observer, err := flush.NewObserver(env.Conn, "", env.Config.Job)
 	env.RequireNoError(err)
 	return observer.Forget(env.T.Context(), env.NewLocks(lockkeeper.Config{}))
+}
+
+// A skippingConn finds nothing in its first scan, as can happen if Redis restarts between two pages.
+type skippingConn struct {
+	lockkeeper.Conn
+	scanner    lockkeeper.Scanner
+	hasSkipped bool
+}
+
+func (c *skippingConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+	if !c.hasSkipped {
+		c.hasSkipped = true
+		match = "nothing"
+	}
+	return c.scanner.Scan(ctx, match)
+}
+
+func TestForgetFindsKeysThatOneScanSkips(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ScannedPlayers())
+	env.Do("HSET", "player:1", "name", "Ann")
+	env.ScanAndPass(env.NewSession())
+	observer, err := flush.NewObserver(&skippingConn{Conn: env.Conn, scanner: env.Conn}, "", env.Config.Job)
+	require.NoError(t, err)
+
+	require.NoError(t, observer.Forget(t.Context(), env.NewLocks(lockkeeper.Config{})))
+
+	env.AssertReply("[]", "KEYS", "*digests*")
 }
 
 func TestForgottenJobCanRunAgain(t *testing.T) {
