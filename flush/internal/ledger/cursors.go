@@ -66,6 +66,34 @@ func (l *Ledger) ReadCursors(ctx context.Context, streams []string) ([]string, e
 	return l.getTexts(ctx, l.keys.Cursors, streams)
 }
 
+// A CursorPage maps some streams to their cursors.
+type CursorPage map[string]string
+
+// ReadCursorPage returns some of the stored cursors, and where the next page starts. from is "" for the first page,
+// and next is "" after the last one.
+func (l *Ledger) ReadCursorPage(ctx context.Context, from string) (cursors CursorPage, next string, err error) {
+	streams, ids, next, err := l.readHashPage(ctx, l.keys.Cursors, from)
+	if err != nil {
+		return nil, "", err
+	}
+	cursors = make(CursorPage, len(streams))
+	for i, stream := range streams {
+		cursors[stream] = ids[i]
+	}
+	delete(cursors, l.keys.Cursors) // the Handoff
+	return cursors, next, nil
+}
+
+// RemoveCursors removes the cursors of some streams of a page, except those that have moved since it was read.
+func (l *Ledger) RemoveCursors(ctx context.Context, page CursorPage, streams []string) error {
+	args := []string{hashDeleteIfUnchanged}
+	for _, stream := range streams {
+		args = append(args, stream, page[stream])
+	}
+	_, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Cursors}, args...)
+	return err
+}
+
 // A Handoff tells the next worker which stream entries beyond the cursors are finished. It is stored in the hash of
 // cursors, under that hash's own name, which no stream can have. Releases up to 0.8 ignore it.
 type Handoff struct {

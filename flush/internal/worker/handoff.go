@@ -3,9 +3,6 @@ package worker
 import (
 	"context"
 	"slices"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A stream's cursor stays before a deferred entry while later entries are written. Without a handoff, the next worker
@@ -13,8 +10,7 @@ import (
 
 // adoptHandoff continues each stream where the previous worker stopped.
 func (s *Session) adoptHandoff(ctx context.Context) error {
-	hasCursor := func(r *route.Route) bool { return !r.Take && r.Mapper.Type == rows.Stream }
-	if !slices.ContainsFunc(s.job.Routes, hasCursor) {
+	if !slices.ContainsFunc(s.job.Routes, hasCursors) {
 		return nil
 	}
 	handoff, err := s.job.Ledger.ReadHandoff(ctx)

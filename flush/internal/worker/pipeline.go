@@ -36,6 +36,8 @@ func (s *Session) flushBatches(ctx, work context.Context, shouldStop func() bool
 		return err
 	}
 
+	s.sweepCursors(work, first)
+
 	p := &pipeline{session: s, shouldStop: shouldStop, toWrite: first}
 	return p.run(ctx, work)
 }
