@@ -306,6 +306,7 @@ const (
 	afterTrigger         trait = "after"    // no detail: MariaDB has an AFTER INSERT or AFTER UPDATE trigger
 	hiddenTriggers       trait = "hidden"   // no detail: MySQL hides any triggers from this user
 	childTables          trait = "children" // no detail: other tables inherit from this one, but not its unique indexes
+	namedCollation       trait = "collate"  // no detail: SQLite has a collation somewhere in the table or its indexes
 	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )
 

@@ -105,6 +105,22 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 	return errors.Join(errs...)
 }
 
+// HasAmbiguousPrefix reports whether one of the first width key columns may treat different texts as equal. Unlike
+// ProbeKeys, it uses the cached catalog, and can report too much.
+func (db *DB) HasAmbiguousPrefix(ctx context.Context, q Queryer, t *Table, width int) (bool, error) {
+	p, err := db.currentPlan(ctx, q, t)
+	if err != nil {
+		return false, err
+	}
+	for i, column := range t.Key[:width] {
+		isText := column.Type.Kind == value.Text || column.Type.Kind == value.Bytes
+		if isText && (p.findAmbiguity(i).exists() || p.hasTrait(namedCollation)) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // ProbeWrite returns an error if the database would reject every row, because of a missing privilege or a rule on
 // the table. It only runs EXPLAIN.
 func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {

@@ -13,11 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Only SQLite has these traits. traitsQuery selects them with an empty detail.
-const (
-	namedCollation trait = "collate"  // the table or one of its indexes names a collation
-	conflictClause trait = "conflict" // a constraint may have ON CONFLICT
-)
+// conflictClause says that a constraint may have ON CONFLICT. Only SQLite has this trait, with an empty detail.
+const conflictClause trait = "conflict"
 
 // sqliteColumnsQuery selects one row for each column of the table or view ?1.
 const sqliteColumnsQuery = `SELECT name, type, ` + sqliteIsNotNull + `, ` + sqliteIsComputed + `, ` +

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
@@ -18,6 +19,9 @@ type Runner struct {
 	Consumer *take.Consumer // nil if the job takes nothing
 	Report   Reporter
 	Wake     func() // ends the pause between two passes
+
+	// OnChange receives each key that change capture reports, before it is marked as dirty.
+	OnChange func(r *route.Route, key string)
 
 	mu       sync.Mutex // serializes reportAnswered
 	scanners []*scanner

@@ -14,14 +14,18 @@ func (s *Session) addDeletes(ctx context.Context, b *pendingBatch) error {
 	s.pauser.addPauses(b.Control)
 	for _, r := range s.job.Routes {
 		contents := b.ContentsOf(r)
-		if len(contents) == 0 {
-			continue
+		err := s.addMappingDeletes(ctx, b, r, contents)
+		if err == nil {
+			err = s.protectSharedRows(ctx, b, r)
 		}
-		if err := s.addMappingDeletes(ctx, b, r, contents); err != nil {
+		if err != nil && s.sink.Class(err) == dialect.BadSchema {
+			err = s.pauser.pauseTemporarily(ctx, r.Name, err.Error())
+		}
+		if err != nil {
 			return err
 		}
 
-		// Set a paused mapping's keys aside until it resumes. This comes last because the call above may pause it.
+		// Set a paused mapping's keys aside until it resumes. This comes last because a schema error may pause it.
 		if s.pauser.paused[r.Name] {
 			for _, c := range contents {
 				b.DeferMark(s.job.Keys.Held(r.Name), c.Mark)
@@ -31,11 +35,11 @@ func (s *Session) addDeletes(ctx context.Context, b *pendingBatch) error {
 	return nil
 }
 
-// addMappingDeletes adds the deletes for one mapping, and pauses it if its table has the wrong schema.
+// addMappingDeletes adds the deletes for one mapping.
 func (s *Session) addMappingDeletes(
 	ctx context.Context, b *pendingBatch, r *route.Route, contents []batch.Contents,
 ) error {
-	if s.pauser.paused[r.Name] {
+	if len(contents) == 0 || s.pauser.paused[r.Name] {
 		return nil
 	}
 	if s.sink.SQL != nil && s.sink.SQL.IsLocked(ctx, r) {
@@ -46,9 +50,5 @@ func (s *Session) addMappingDeletes(
 		return nil
 	}
 
-	err := batch.AddDeletes(ctx, s.job, s.sink.Rows, b.Batch, r)
-	if err != nil && s.sink.Class(err) == dialect.BadSchema {
-		return s.pauser.pauseTemporarily(ctx, r.Name, err.Error())
-	}
-	return err
+	return batch.AddDeletes(ctx, s.job, s.sink.Rows, b.Batch, r)
 }
