@@ -28,8 +28,13 @@ func inspectCases(l *limits) []benchCase {
 		return benchCase{script: sourceDir + "/lua/others.lua", what: rig.Thousands(hashes) + " hashes with " + rig.Thousands(fields) + " fields that are not mapped",
 			fill: createKeys("HSET", hashes, numberedPairs(fields)), keys: perKey(nil, hashes), args: slices.Concat(args, slices.Repeat([]string{"0"}, hashes), []string{"name"}), wantPrefix: "[["}
 	}
+	const hyperLogLogs = 50 // the most that count.lua reads at a time
 	return []benchCase{
 		othersCase(chunk, 10), othersCase(8, 1000), othersCase(8, 4000),
+		{script: sourceDir + "/lua/count.lua", what: rig.Thousands(chunk) + " sets",
+			fill: createKeys("SADD", chunk, numberedPairs(5)), keys: perKey(nil, chunk), args: []string{"set"}, wantPrefix: "[[10]"},
+		{script: sourceDir + "/lua/count.lua", what: rig.Thousands(hyperLogLogs) + " dense HyperLogLogs",
+			fill: createKeys("PFADD", hyperLogLogs, numberedPairs(1250)), keys: perKey(nil, hyperLogLogs), args: []string{"string"}, wantPrefix: "[[2"},
 		{script: sampleDir + "/lua/sample.lua", what: "a hash with 1,000 fields", fill: createKeys("HSET", 1, numberedPairs(1000)), keys: perKey(nil, 1),
 			args: []string{strconv.Itoa(l.of(sampleDir, "MaxElements")), strconv.Itoa(l.of(sampleDir, "MaxBytes"))}, wantPrefix: "[hash"},
 		{script: sourceDir + "/lua/probe.lua", what: "each type", keys: []string{"lk-probe"},
