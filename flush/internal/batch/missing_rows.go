@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // An update of a row that doesn't exist is parked, unless its mapping has the setting "no_row: drop". Dropping loses
@@ -79,7 +80,7 @@ func (c *Change) NoRowReason() *rows.BadValue {
 	}
 	format := "the table %s has no row with %s: check the mapping's table and key; if they are correct, " +
 		"insert the row and retry, set write: upsert to insert missing rows (even deleted ones), " +
-		"or set no_row: drop to discard such values"
+		"or set " + flushstate.DropSetting + " to discard such values"
 	if c.Route.DropsWithoutRow {
 		format = "the table %s has no row with %s, and the mapping has never found one, " +
 			"so it drops nothing: correct its key and retry"

@@ -164,21 +164,25 @@ func (l *Ledger) RecordUnwritten(ctx context.Context, unwritten []Parked) error 
 	return err
 }
 
-// unwrittenTotal returns the running total of LossOfValues, which is stored only as the first word of its text.
+// unwrittenTotalEnd follows the running total at the start of a LossOfValues text. Every release reads the total from
+// there, because it is stored nowhere else.
+const unwrittenTotalEnd = " "
+
+// unwrittenTotal returns the running total of LossOfValues.
 func (c Control) unwrittenTotal() int {
 	loss, ok := c.recentLoss(LossOfValues)
 	if !ok {
 		return 0
 	}
-	total, _, _ := strings.Cut(loss.Text, " ")
+	total, _, _ := strings.Cut(loss.Text, unwrittenTotalEnd)
 	return parseCount(total)
 }
 
-// describeUnwritten returns the text of a LossOfValues. It must start with the total, for unwrittenTotal.
+// describeUnwritten returns the text of a LossOfValues.
 func describeUnwritten(total int, last *Parked) string {
 	what := "parked keys or entries have left Redis, so their values were never written; the last one was"
 	if total == 1 {
 		what = "parked key or entry has left Redis, so its value was never written; it was"
 	}
-	return fmt.Sprintf("%d %s %.200q: %s", total, what, ParkedName(last.Key, last.Entry), last.Reason)
+	return fmt.Sprintf("%d%s%s %.200q: %s", total, unwrittenTotalEnd, what, ParkedName(last.Key, last.Entry), last.Reason)
 }

@@ -72,8 +72,7 @@ func (m *Meaning) canReplace(before *Meaning) bool {
 	return !isUnsafe
 }
 
-// compareMeanings returns the first reason why it is unsafe to go from one meaning to the other. The reasons
-// are hashed into Pause.Change, so their text must not change.
+// compareMeanings returns the first reason why it is unsafe to go from one meaning to the other.
 func compareMeanings(before, after *Meaning) (reason string, isUnsafe bool) {
 	if before.IsTaken != after.IsTaken {
 		return describeToggledTake(after), true
@@ -95,16 +94,12 @@ func compareMeanings(before, after *Meaning) (reason string, isUnsafe bool) {
 //	add take with merge: add   100         the row becomes 200
 func describeToggledTake(after *Meaning) string {
 	if !after.IsTaken {
-		return fmt.Sprintf("the job took the keys %s before, so they have only what came since, "+
-			"which would replace the totals; put take: true back", after.Keys)
+		return fmt.Sprintf(reasonTakeRemoved, after.Keys)
 	}
 	if after.onlyReplaces() {
-		return fmt.Sprintf("the keys %s stayed in Redis before, "+
-			"and take would remove them from the application; remove take: true", after.Keys)
+		return fmt.Sprintf(reasonTakeRemovesKeys, after.Keys)
 	}
-	return fmt.Sprintf("the keys %s held totals, which their rows have already, "+
-		"so take would count them twice; "+
-		"undo the edit, or first remove from the keys or from the rows what both have", after.Keys)
+	return fmt.Sprintf(reasonTakeCountsTwice, after.Keys)
 }
 
 // compareMergeRules detects a value that was added to its column and would now replace it, or the reverse.
@@ -113,16 +108,14 @@ func compareMergeRules(before, after *Meaning) (reason string, isUnsafe bool) {
 	formerDeltas := without(before.Added, after.Added)
 	for _, source := range formerDeltas {
 		if slices.Contains(after.Replaced, source) {
-			return fmt.Sprintf("%s of the keys %s held increments, "+
-				"which would now replace the totals; put merge: add back", source, after.Keys), true
+			return fmt.Sprintf(reasonAddRemoved, source, after.Keys), true
 		}
 	}
 
 	newDeltas := without(after.Added, before.Added)
 	for _, source := range newDeltas {
 		if slices.Contains(before.Replaced, source) {
-			return fmt.Sprintf("%s of the keys %s held totals, "+
-				"which merge: add would add to those in the rows; remove it", source, after.Keys), true
+			return fmt.Sprintf(reasonAddOnTotals, source, after.Keys), true
 		}
 	}
 	return "", false
@@ -133,12 +126,10 @@ func compareMergeRules(before, after *Meaning) (reason string, isUnsafe bool) {
 func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
 	hadDeltas := before.Added != nil || before.SQL == sqlAdds
 	if hadDeltas && after.SQL == sqlOther {
-		return fmt.Sprintf("the keys %s held increments, and the new sql does not seem to add them, "+
-			"so they may replace the totals; check the statement", after.Keys), true
+		return fmt.Sprintf(reasonSQLMayReplace, after.Keys), true
 	}
 	if before.SQL == sqlAdds && after.onlyReplaces() {
-		return fmt.Sprintf("sql seemed to add the values of the keys %s, "+
-			"which would now replace the totals; set merge: add", after.Keys), true
+		return fmt.Sprintf(reasonAddingSQLRemoved, after.Keys), true
 	}
 	return "", false
 }
@@ -147,12 +138,10 @@ func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
 // The third option, deleting a row with its entry, is compatible with both.
 func compareDeletion(before, after *Meaning) (reason string, isUnsafe bool) {
 	if before.OwnsRows && !after.deletesRows() {
-		return fmt.Sprintf("the rows of the keys %s were deleted with them, and would now stay; "+
-			"undo the edit, or give other mappings of the table write: update", after.Keys), true
+		return fmt.Sprintf(reasonRowsWouldStay, after.Keys), true
 	}
 	if !before.deletesRows() && after.OwnsRows {
-		return fmt.Sprintf("the rows of the keys %s stayed before, and would now be deleted with them, "+
-			"with all their columns; undo the edit, or set write: update", after.Keys), true
+		return fmt.Sprintf(reasonRowsWouldBeDeleted, after.Keys), true
 	}
 	return "", false
 }

@@ -57,23 +57,17 @@ func (m *Meaning) conflictsWith(other Meaning) bool {
 	return ours.sharesKeysWith(theirs)
 }
 
-// describeConflict explains a conflict that conflictsWith has found. The text is hashed into Pause.Change, so
-// it must not change.
+// describeConflict explains a conflict that conflictsWith has found.
 func describeConflict(jobName string, ours, theirs *Meaning) string {
 	switch {
 	case ours.sharesSetWith(*theirs):
-		return fmt.Sprintf("the job %s removes the changes from the set %s too, so each job would miss some; "+
-			"put both mappings into one job, or give this one follow: true instead of changed",
-			jobName, ours.ChangedSet)
+		return fmt.Sprintf(reasonSharedChangedSet, jobName, ours.ChangedSet)
 	case ours.IsTaken && theirs.IsTaken:
-		return fmt.Sprintf("the job %s takes the keys %s; if this job replaces it, drain it, "+
-			"deal with its parked entries and stop it, and this one goes on", jobName, theirs.Keys)
+		return fmt.Sprintf(reasonBothJobsTake, jobName, theirs.Keys)
 	case ours.IsTaken:
-		return fmt.Sprintf("the job %s reads totals from the keys %s, "+
-			"and take would remove them and count them twice; remove take: true", jobName, theirs.Keys)
+		return fmt.Sprintf(reasonOtherJobCopies, jobName, theirs.Keys)
 	default:
-		return fmt.Sprintf("the job %s takes the keys %s, so they have only what came since, "+
-			"which would replace the totals; remove this mapping", jobName, theirs.Keys)
+		return fmt.Sprintf(reasonOtherJobTakes, jobName, theirs.Keys)
 	}
 }
 
@@ -120,17 +114,14 @@ func (m *Meaning) copiesAllOf(other *Meaning) bool {
 }
 
 // describeHaltedJobs returns a reason for each halted job that shares keys with a new mapping, so that
-// renaming a job doesn't bypass its halt. The text is hashed into Pause.Change, so it must not change.
+// renaming a job doesn't bypass its halt.
 func (reg *registry) describeHaltedJobs(ours *Meaning) (reasons []string) {
 	for _, other := range reg.others {
 		if !other.isHalted || !other.hasOurDatabase {
 			continue
 		}
 		if slices.ContainsFunc(other.Meanings, ours.sharesKeysWith) {
-			reason := fmt.Sprintf("the job %s has the keys %s too, and is halted because Redis has lost data, "+
-				"so they may be older than their rows; "+
-				"run flush load or flush resume --accept-empty for that job, and this one goes on",
-				other.name, ours.Keys)
+			reason := fmt.Sprintf(reasonOtherJobHalted, other.name, ours.Keys)
 			reasons = append(reasons, reason)
 		}
 	}

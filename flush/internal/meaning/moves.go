@@ -16,8 +16,7 @@ func (reg *registry) findFormer(current []Meaning) []Meaning {
 	return former[max(0, len(former)-maxFormer):]
 }
 
-// describeUnsafeMoves returns the reasons why a mapping can't take over data that other jobs have stopped reading. The
-// text is hashed into Pause.Change, so it must not change.
+// describeUnsafeMoves returns the reasons why a mapping can't take over data that other jobs have stopped reading.
 func (reg *registry) describeUnsafeMoves(ours *Meaning) (reasons []string) {
 	for _, other := range reg.others {
 		// If several patterns overlap, the mapping continues the one that equals its own.
@@ -32,7 +31,7 @@ func (reg *registry) describeUnsafeMoves(ours *Meaning) (reasons []string) {
 				continue
 			}
 			if reason, isUnsafe := compareMeanings(&theirs, ours); isUnsafe {
-				reasons = append(reasons, fmt.Sprintf("the mapping has moved from job %s, and %s", other.name, reason))
+				reasons = append(reasons, fmt.Sprintf(reasonMoved, other.name, reason))
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // setResults sets the TableResult of each change. The database reports one outcome for each of w.Rows, so a change with
@@ -93,5 +94,5 @@ func joinPartlyMissing(change *batch.Change, outcomes []dialect.Outcome) (dialec
 	firstMissing := slices.Index(outcomes, dialect.NoRow)
 	primaryKey := change.Route.Mapper.DescribeKey(change.Set[firstMissing])
 	return 0, fmt.Errorf("%w with %s: check the mapping's table and key; if they are correct, "+
-		"insert the row and retry, or set no_row: drop to discard such values", errLacksRow, primaryKey)
+		"insert the row and retry, or set "+flushstate.DropSetting+" to discard such values", errLacksRow, primaryKey)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
@@ -51,7 +52,7 @@ func (l *listener) listen(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%v; CLIENT TRACKING failed: %v", errByMethod[Notifications], errByMethod[Tracking])
+	return fmt.Errorf("%w; CLIENT TRACKING failed: %v", errByMethod[Notifications], errByMethod[Tracking])
 }
 
 // listenWithFallback uses the first of the preferred subscriptions that works. If all fail, for whatever reason, it settles
@@ -71,7 +72,7 @@ func (l *listener) listenWithFallback(
 
 // isUnsupported reports whether err means that a method is unavailable to this user. Other errors may be transient.
 func isUnsupported(err error) bool {
-	if err == errNotificationsOff {
+	if err == flushstate.ErrNotificationsOff {
 		return true
 	}
 	var reply *lockkeeper.ReplyError

@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A rejection says why the database rejected a change.
@@ -29,7 +30,7 @@ func (r rejection) parkingFor(change *batch.Change) batch.Parking {
 	lacksParent := r.class == dialect.BadReference && !change.IsDelete
 	couldEnableDrops := change.Route.InsertsRows() && !change.Route.DropsMissingParents
 	if lacksParent && couldEnableDrops {
-		reason += "; if the mapping reads the right ID and that row was deleted, set no_row: drop to discard such entries"
+		reason += "; if the mapping reads the right ID and that row was deleted, set " + flushstate.DropSetting + " to discard such entries"
 	}
 	p := change.Parking(&rows.BadValue{Column: r.column, Reason: "the database refuses it: " + reason})
 	p.Code = r.code

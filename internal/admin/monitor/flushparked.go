@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -40,10 +41,7 @@ func (s *Flush) RetryMayOverwrite() bool {
 	return s.parkedCauses.overwriting > 0 || (s.parkedCauses.read < s.Parked && mayTake(s.mappings))
 }
 
-const (
-	dropSetting         = "no_row: drop"
-	codeProbablyWritten = "probably_written" // the database has entries that were consumed later
-)
+const codeProbablyWritten = "probably_written" // the database has entries that were consumed later
 
 func (c *parkedCauses) add(p *flush.Parked) {
 	c.read++
@@ -57,7 +55,7 @@ func (c *parkedCauses) add(p *flush.Parked) {
 		if p.Code == codeProbablyWritten {
 			c.written++
 		}
-	case strings.Contains(p.Reason, dropSetting):
+	case strings.Contains(p.Reason, flushstate.DropSetting):
 		c.noRow++
 	}
 }
@@ -70,11 +68,13 @@ func (s *Flush) checkParked() *State {
 	causes, list := s.parkedCauses, s.origin.Command("parked ls")
 	what := fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun())
 	if causes.noRow > 0 {
-		what += "; check the mapping's table and key, and only if the missing rows were deleted on purpose, set " + s.origin.fileOrGo(dropSetting, "NoRow: flush.NoRowDrop") + " to discard such values"
+		what += "; check the mapping's table and key, and only if the missing rows were deleted on purpose, set " + s.origin.fileOrGo(flushstate.DropSetting, "NoRow: flush.NoRowDrop") + " to discard such values"
 	}
 
 	if causes.inDoubt == 0 {
-		return newFailure(StateParked, what, "see the reasons: "+list)
+		state := newFailure(StateParked, what, "")
+		state.referTo("the reasons: " + list)
+		return state
 	}
 
 	inDoubt := text.Count(causes.inDoubt, "entry was in flight", "entries were in flight")

@@ -80,7 +80,9 @@ func (s *Flush) describeLoading() *State {
 
 func (s *Flush) describeJobPause(p *FlushPause) *State {
 	what := fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining())
-	return newState(StatePaused, what, "to resume it: "+s.origin.Command("resume"))
+	state := newState(StatePaused, what, "to resume it: "+s.origin.Command("resume"))
+	state.continuesName = true
+	return state
 }
 
 func (s *Flush) describeStandbyTrouble(p *FlushProcess) *State {
@@ -100,7 +102,9 @@ func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
 func (s *Flush) describeFailedScan(scan flush.ScanResult) *State {
 	what := fmt.Sprintf("changes may not reach table %s; %s reports: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble))
 	_, remedy := s.classifyTrouble(scan.Trouble, scan.TroubleSource)
-	return newState(StateScanFailed, what, remedy)
+	state := newState(StateScanFailed, what, remedy)
+	state.Trouble = scan.Trouble
+	return state
 }
 
 func (s *Flush) describeForeignLock() *State {

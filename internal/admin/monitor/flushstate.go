@@ -294,7 +294,8 @@ func (s *Flush) checkStandbys() *State {
 	for i := range s.Processes {
 		p := &s.Processes[i]
 		if p.Role == RoleStandby && !p.Ready && p.Trouble != "" {
-			return newState(StateNotReady, fmt.Sprintf("%s would not be able to take over: %s", p.Label, text.Line(p.Trouble)), "")
+			what := fmt.Sprintf("%s would not be able to take over: %s", p.Label, text.Line(p.Trouble))
+			return &State{Name: StateNotReady, Text: what, Trouble: p.Trouble}
 		}
 	}
 

@@ -18,6 +18,7 @@ import (
 func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
 	state := newState(name, what, do)
+	state.Trouble = p.Trouble
 	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
 	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
 	case flushstate.TroubleOfOtherDatabase:

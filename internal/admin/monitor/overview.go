@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -225,9 +224,10 @@ func (o *Overview) addStates(kind, name string, states []State) {
 	for _, state := range states {
 		if state.Name != StateOK && !state.isRoutine() && state.Name != StateNoWrites {
 			if state.Job != "" {
-				state.Text = text.QuoteName(name) + "/" + text.QuoteName(state.Job) + strings.TrimPrefix(state.Text, state.Job)
+				state.Text = text.QuoteName(name) + "/" + text.QuoteName(state.Job) + state.afterJob
 			} else {
-				state.Text = text.QuoteName(name) + ": " + strings.TrimPrefix(state.Text, name+": ")
+				state.Text = text.QuoteName(name) + ": " + state.Text
+				state.continuesName = false
 			}
 
 			if state.Decision != nil {

@@ -287,6 +287,7 @@ func (s *Schedule) stateOf(job string) (name, line string) {
 		case j.Name != job:
 		case state.Name == StateJobPaused:
 			state.Text = PausedBy(j.Paused.By, time.Time{}, 0) + ": " + j.Paused.Reason
+			state.continuesName = true
 		case state.Name == StateStopping:
 			state.Text = j.Stop.String()
 		case state.Name == StateFailed && j.LastRun().IsEndKnown():

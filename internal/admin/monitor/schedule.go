@@ -96,21 +96,25 @@ func (s *Schedule) judge() {
 	s.State = s.States[0].Name
 }
 
-// addState adds a state that doesn't fail a check. job is "" for a schedule-wide state.
+// addState adds a state that doesn't fail a check. job is "" for a schedule-wide state. Otherwise, the text
+// begins with the job's name, and format continues it.
 func (s *Schedule) addState(job, name, do, format string, args ...any) {
-	s.States = append(s.States, State{Name: name, Text: fmt.Sprintf(format, args...), Do: do, Job: job})
+	afterJob := fmt.Sprintf(format, args...)
+	s.States = append(s.States, State{Name: name, Text: job + afterJob, Do: do, Job: job, afterJob: afterJob})
 }
 
-// addFailure adds a state that fails a check.
-func (s *Schedule) addFailure(job, name, do, format string, args ...any) {
+// addFailure adds a state that fails a check. The result is valid until another state is added.
+func (s *Schedule) addFailure(job, name, do, format string, args ...any) *State {
 	s.addState(job, name, do, format, args...)
-	s.States[len(s.States)-1].Fails = true
+	state := &s.States[len(s.States)-1]
+	state.Fails = true
+	return state
 }
 
 func (s *Schedule) checkForeignLocks() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Holder != nil && j.Holder.Fence == 0 {
-			s.addFailure(j.Name, StateForeign, "find out which program set the key", "%s can't run because its lock key was not set by Lockkeeper", j.Name)
+			s.addFailure(j.Name, StateForeign, "find out which program set the key", " can't run because its lock key was not set by Lockkeeper")
 		}
 	}
 }
@@ -139,7 +143,8 @@ func (s *Schedule) checkReloads() {
 	}
 
 	if who != nil {
-		s.addFailure("", StateReload, "see the scheduler's log", "the old jobs are still running on %s: %s", strings.Join(who, " and "), text.Line(why))
+		state := s.addFailure("", StateReload, "", "the old jobs are still running on %s: %s", strings.Join(who, " and "), text.Line(why))
+		state.referTo("the scheduler's log")
 	}
 }
 
@@ -179,9 +184,9 @@ func (s *Schedule) checkRunnable() {
 		switch {
 		case who == nil:
 		case s.NoneCanRun(job):
-			s.addFailure(job, StateUnable, "fix the cause; no restart is needed", "%s: no scheduler can run it: %s", job, text.Line(why))
+			s.addFailure(job, StateUnable, "fix the cause; no restart is needed", ": no scheduler can run it: %s", text.Line(why))
 		default:
-			s.addState(job, StateUnable, "", "%s: %s can't run it, so it runs on other schedulers: %s", job, strings.Join(who, " and "), text.Line(why))
+			s.addState(job, StateUnable, "", ": %s can't run it, so it runs on other schedulers: %s", strings.Join(who, " and "), text.Line(why))
 		}
 	}
 }
@@ -246,17 +251,19 @@ func (s *Schedule) checkTimeZones() {
 func (s *Schedule) checkFailed() {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
-		do := "see " + s.origin.Command("history", j.Name)
+		history := s.origin.Command("history", j.Name)
 		switch {
 		case !hasFailed(j):
 		case j.Interrupted != nil: // the run isn't added to the history until the next one starts
-			s.addFailure(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that started %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
+			s.addFailure(j.Name, StateFailed, "", ": %s died or lost the lock during a run that started %s ago%s", j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
 		case j.Latest.Outcome == schedule.Lost && !j.Latest.IsEndKnown():
 			stop := strings.TrimSuffix(", after "+text.Line(j.Latest.Error), ", after ")
-			s.addFailure(j.Name, StateFailed, do, "%s: %s died or lost the lock during a run that started %s ago%s%s", j.Name, j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
+			state := s.addFailure(j.Name, StateFailed, "", ": %s died or lost the lock during a run that started %s ago%s%s", j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
+			state.referTo(history)
 		default:
 			reason, _, _ := strings.Cut(j.Latest.Error, "\n")
-			s.addFailure(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s%s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
+			state := s.addFailure(j.Name, StateFailed, "", ": %s %s ago on %s: %s%s", j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
+			state.referTo(history)
 		}
 	}
 }
@@ -296,13 +303,14 @@ func (s *Schedule) checkLate() {
 			last = "last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago, although at least two runs were due since then"
 		}
 
-		do := "see " + s.origin.Command("history", j.Name)
 		if j.Running != nil {
 			last += fmt.Sprintf("; %s has been running it for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
-			do = s.suggestStop(j)
+			s.addFailure(j.Name, StateLate, s.suggestStop(j), " %s", last)
+			continue
 		}
 
-		s.addFailure(j.Name, StateLate, do, "%s %s", j.Name, last)
+		state := s.addFailure(j.Name, StateLate, "", " %s", last)
+		state.referTo(s.origin.Command("history", j.Name))
 	}
 }
 
@@ -330,7 +338,7 @@ func afterStop(j *schedule.JobStatus) string {
 func (s *Schedule) checkStopping() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Stop != nil && j.Running != nil {
-			s.addState(j.Name, StateStopping, "", "%s is still running on %s, %s%s", j.Name, j.Running.Who, text.Duration(s.Since(j.Stop.At)), strings.TrimPrefix(afterStop(j), ","))
+			s.addState(j.Name, StateStopping, "", " is still running on %s, %s%s", j.Running.Who, text.Duration(s.Since(j.Stop.At)), strings.TrimPrefix(afterStop(j), ","))
 		}
 	}
 }
@@ -353,7 +361,7 @@ func (s *Schedule) checkKilledProcesses() {
 
 		if _, names, found := strings.Cut(strings.Replace(j.Latest.Error, legacyLeftoversKilled, LeftoversKilled, 1), LeftoversKilled); found {
 			s.addState(j.Name, StateKilled, "if they must finish, end the command with wait",
-				"%s left processes in the background, which were killed when its last run ended on %s%s", j.Name, j.Latest.Who, text.Line(names))
+				" left processes in the background, which were killed when its last run ended on %s%s", j.Latest.Who, text.Line(names))
 		}
 	}
 }
@@ -363,8 +371,8 @@ func (s *Schedule) checkKilledProcesses() {
 func (s *Schedule) checkLongRuns() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Overruns && j.Succeeded == nil {
-			s.addState(j.Name, StateLongRun, s.suggestStop(j), "%s has not succeeded yet, and %s has been running it for %s, longer than the interval between runs",
-				j.Name, j.Running.Who, text.Duration(s.Since(j.Running.Started)))
+			s.addState(j.Name, StateLongRun, s.suggestStop(j), " has not succeeded yet, and %s has been running it for %s, longer than the interval between runs",
+				j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 		}
 	}
 }
@@ -373,7 +381,7 @@ func (s *Schedule) checkPaused() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Paused != nil {
 			by := PausedBy(j.Paused.By, j.Paused.Since, s.Since(j.Paused.Since))
-			s.addState(j.Name, StateJobPaused, "to resume it: "+s.origin.Command("resume", j.Name), "%s was paused %s: %s", j.Name, by, text.Line(j.Paused.Reason))
+			s.addState(j.Name, StateJobPaused, "to resume it: "+s.origin.Command("resume", j.Name), " was paused %s: %s", by, text.Line(j.Paused.Reason))
 		}
 	}
 }

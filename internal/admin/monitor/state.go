@@ -31,7 +31,12 @@ type State struct {
 	Kind string `json:"-"`
 	Of   string `json:"-"`
 
-	isOverdue bool // Fails is set only because of the default limits on a flush job's delays
+	DoIsReference bool   `json:"-"` // Do only says where to find details
+	Trouble       string `json:"-"` // the worker's error that Text quotes, if any
+
+	isOverdue     bool   // Fails is set only because of the default limits on a flush job's delays
+	continuesName bool   // Name and Text form one phrase, as in "PAUSED by alice"
+	afterJob      string // the part of Text that follows Job
 }
 
 // needsOperator reports whether the state fails a check, whatever delay the caller tolerates.
@@ -50,10 +55,16 @@ func newFailure(name, what, do string) *State {
 	return &State{Name: name, Text: what, Do: do, Fails: true}
 }
 
+// referTo sets Do to a log or command that has more details.
+func (s *State) referTo(details string) {
+	s.Do = "see " + details
+	s.DoIsReference = true
+}
+
 // Line formats the state as a single line.
 func (s *State) Line() string {
 	line := s.Name + ": " + s.Text
-	if strings.HasPrefix(s.Text, "by ") {
+	if s.continuesName {
 		line = s.Name + " " + s.Text
 	}
 

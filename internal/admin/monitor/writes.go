@@ -72,7 +72,9 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, shebang *script.
 	}
 
 	words := refusalMessages[refusals[i]]
-	return newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
+	state := newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
+	state.DoIsReference = refusals[i] == script.CantSave
+	return state
 }
 
 // probeKeys returns one key for each primary that can store Lockkeeper's keys.

@@ -76,10 +76,10 @@ func summaryOf(s monitor.State) string {
 	return s.Text
 }
 
-// doOf returns a state's suggested fix, unless it would be redundant: the page already shows what "see ..." refers to,
+// doOf returns a state's suggested fix, unless it would be redundant: the page already shows the referenced details,
 // a linked page shows the fix itself, and a decision lists recovery options instead.
 func doOf(s monitor.State) string {
-	if strings.HasPrefix(s.Do, "see ") || linkOf(s) != "" || s.Decision != nil {
+	if s.DoIsReference || linkOf(s) != "" || s.Decision != nil {
 		return ""
 	}
 

@@ -107,7 +107,7 @@ var importRules = []importRule{
 		flush/internal/lists`},
 	{from: "flush/internal/batch", to: `
 		flush/internal/dialect flush/internal/job flush/internal/ledger flush/internal/route flush/internal/rows
-		flush/internal/source flush/internal/value`},
+		flush/internal/source flush/internal/value internal/flushstate`},
 	{from: "flush/internal/retry", to: `
 		flush/internal/batch flush/internal/dialect flush/internal/ledger flush/internal/route flush/internal/rows`},
 	{from: "flush/internal/sizing", to: "flush/internal/batch flush/internal/route"},

@@ -43,7 +43,7 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 	}
 
 	if len(written) == 1 {
-		r.failLine("%s", strings.TrimPrefix(err.Error(), `schedule: job "trial": `))
+		r.failLine("%s", err)
 		return nil
 	}
 
@@ -106,7 +106,8 @@ func checkCron(times []string) error {
 		return nil
 	}
 
-	return errors.New(beyondCron.ReplaceAllString(err.Error(), "$1"))
+	cause := errors.Unwrap(flattenErrors(err)[0]) // without the name of the job
+	return errors.New(beyondCron.ReplaceAllString(cause.Error(), "$1"))
 }
 
 // beyondCron matches the part of an error message that suggests syntax that crontabs don't support.

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
@@ -73,7 +74,7 @@ func checkFollow(f *Facts) []Finding {
 	switch {
 	case script.Denied(w.Err.Error()):
 		return problem(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", acl.Grant(f.User, f.forServer(w.Required).Permissions()))
-	case strings.Contains(w.Err.Error(), "notifications are off"):
+	case errors.Is(w.Err, flushstate.ErrNotificationsOff):
 		return problem(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
 	}
 

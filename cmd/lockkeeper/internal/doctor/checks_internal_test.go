@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -508,7 +509,7 @@ var problemCases = map[string][]struct {
 }
 
 func disableChangeCapture(f *Facts, source flush.Source) {
-	err := errors.New("keyspace notifications are off; CLIENT TRACKING fails: ERR unknown command")
+	err := fmt.Errorf("%w; CLIENT TRACKING fails: ERR unknown command", flushstate.ErrNotificationsOff)
 	f.Follow = Follow{Sources: []flush.Source{source}, Err: err}
 }
 

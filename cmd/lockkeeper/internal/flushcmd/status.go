@@ -245,7 +245,7 @@ func (s *jobStatus) workerNotes(p *monitor.FlushProcess) string {
 	trouble := text.Line(p.Trouble)
 	switch {
 	case trouble == "":
-	case slices.ContainsFunc(s.States, func(state monitor.State) bool { return strings.Contains(state.Text, trouble) }):
+	case slices.ContainsFunc(s.States, func(state monitor.State) bool { return state.Trouble == p.Trouble }):
 		parts = append(parts, "see above")
 	default:
 		parts = append(parts, strings.TrimPrefix(trouble, "flush: "))
