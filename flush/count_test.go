@@ -70,6 +70,18 @@ func TestCountFollowsSizeDownToZero(t *testing.T) {
 	}, likeCounts(flush.Sets))
 }
 
+func TestCountThatLowersTotalsDoesNotSuggestTake(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), likeCounts(flush.Sets)).CreatePosts()
+	env.Exec("UPDATE post SET likes = 500")
+	env.Do("SADD", "likes:1", "ann")
+
+	warnings := fmt.Sprint(env.FirstPlan().Warnings)
+
+	assert.Contains(t, warnings, "500 -> 1")
+	assert.NotContains(t, warnings, "take")
+}
+
 func TestCountReadsSizeOfEachType(t *testing.T) {
 	t.Parallel()
 	addTwo := map[flush.Source][]any{

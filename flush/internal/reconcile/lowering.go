@@ -89,11 +89,13 @@ func (rc *Reconciler) countDecreases(ctx context.Context, r *route.Route, totals
 }
 
 func formatLoweringWarning(r *route.Route, decreases *value.Lowering) string {
-	settings := "take: true in the mapping and merge: add"
-	if r.Take {
-		settings = "merge: add"
+	advice := "if they are increments, set take: true in the mapping and merge: add in the column"
+	switch {
+	case r.Mapper.Counted != "":
+		advice = "if the Redis keys lack older members, add those first"
+	case r.Take:
+		advice = "if they are increments, set merge: add in the column"
 	}
-	return fmt.Sprintf("%s; if they are increments, set %s in the column; "+
-		"to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning",
-		decreases, settings)
+	return fmt.Sprintf("%s; %s; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning",
+		decreases, advice)
 }
