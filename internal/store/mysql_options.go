@@ -115,7 +115,7 @@ func (o *mysqlOptions) add(given option) (err error) {
 	case "writetimeout":
 		o.writeTimeout, err = parseTimeout(given)
 	case "loc", "timezone", "servertimezone", "connectiontimezone":
-		if !slices.Contains([]string{"UTC", "GMT", "Z", "+00:00"}, strings.ToUpper(strings.Trim(given.value, "'"))) {
+		if !slices.Contains([]string{"UTC", "ETC/UTC", "GMT", "Z", "+00:00"}, strings.ToUpper(strings.Trim(given.value, "'"))) {
 			return given.refuse("must be UTC, which flush jobs use for all times: remove it, and set stored_in on columns in another time zone")
 		}
 	default:

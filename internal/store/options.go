@@ -55,6 +55,7 @@ func (o option) isForApplication() bool {
 		// JDBC: how the driver converts Java values and reports results
 		"zerodatetimebehavior", "tinyint1isbit", "transformedbitisboolean", "yearisdatetype", "nodatetimestringsync",
 		"uselegacydatetimecode", "usejdbccomplianttimezoneshift", "jdbccomplianttruncation", "useaffectedrows", "stringtype",
+		"usetimezone",
 		// JDBC: metadata
 		"nullcatalogmeanscurrent", "nulldatabasemeanscurrent", "nullnamepatternmatchesall", "databaseterm", "remarks",
 		"useinformationschema", "useoldaliasmetadatabehavior", "usemysqlmetadata", "noaccesstoprocedurebodies",
@@ -67,7 +68,7 @@ func (o option) isForApplication() bool {
 		"autoreconnectforpools", "failoverreadonly", "maxreconnects", "initialtimeout", "tcpkeepalive", "tcpnodelay",
 		"usecompression", "pinglobaltxtophysicalconnection", "permitmysqlscheme", "maintaintimestats", "logger", "profilesql",
 		// JDBC: features that Lockkeeper never uses
-		"allowloadlocalinfile", "allowlocalinfile", "allowurlinlocalinfile", "autodeserialize",
+		"allowloadlocalinfile", "allowlocalinfile", "allowurlinlocalinfile", "autodeserialize", "createdatabaseifnotexist",
 	}, o.key())
 }
 

@@ -105,6 +105,7 @@ func TestParseIgnoresJDBCDriverOptions(t *testing.T) {
 	requireParse(t, "jdbc:mysql://u@h/db?useUnicode=true&characterEncoding=utf8&zeroDateTimeBehavior=convertToNull"+
 		"&allowMultiQueries=true&nullCatalogMeansCurrent=true&tinyInt1isBit=false&cachePrepStmts=true"+
 		"&useJDBCCompliantTimezoneShift=true&useLegacyDatetimeCode=false&failOverReadOnly=false&serverTimezone=GMT")
+	requireParse(t, "jdbc:mysql://u@h/db?createDatabaseIfNotExist=true&useTimezone=true&serverTimezone=Etc/UTC")
 }
 
 func TestParseNamesAllRejectedOptions(t *testing.T) {
