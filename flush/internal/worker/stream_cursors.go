@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -11,10 +12,11 @@ import (
 )
 
 // A stream that expires isn't marked as dirty, so no batch removes its cursor. The worker finds such cursors much as
-// Redis finds expired keys: it periodically checks one page, and continues while many of them are stale.
+// Redis finds expired keys: it periodically samples one page, and continues while many of them are stale.
 const (
 	cursorSweepInterval = 10 * time.Second
 	maxCursorSweepTime  = time.Second
+	cursorSampleSize    = 20
 	toleratedStaleShare = 0.05 // of a page
 )
 
@@ -70,8 +72,9 @@ func (s *Session) sweepCursorPage(ctx context.Context) (expectsMore bool, err er
 	return next != "" && float64(len(stale)) > toleratedStaleShare*float64(len(cursors)), nil
 }
 
-// findGoneStreams returns the streams that no longer exist. It leaves the dirty ones to their batches.
-func (s *Session) findGoneStreams(ctx context.Context, cursors ledger.CursorPage) (gone []string, err error) {
+// findGoneStreams returns the streams that no longer exist. It leaves the dirty ones to their batches. Each
+// check costs several commands, so it gives up if a random sample has no such stream.
+func (s *Session) findGoneStreams(ctx context.Context, cursors ledger.CursorPage) ([]string, error) {
 	var streams []string
 	for stream := range cursors {
 		// The worker may have no permission for the streams of a former mapping.
@@ -79,8 +82,18 @@ func (s *Session) findGoneStreams(ctx context.Context, cursors ledger.CursorPage
 			streams = append(streams, stream)
 		}
 	}
+	if len(streams) > cursorSampleSize {
+		rand.Shuffle(len(streams), func(i, j int) { streams[i], streams[j] = streams[j], streams[i] })
+		if gone, err := s.filterGone(ctx, streams[:cursorSampleSize]); err != nil || len(gone) == 0 {
+			return nil, err
+		}
+	}
 	slices.Sort(streams)
+	return s.filterGone(ctx, streams)
+}
 
+// filterGone returns the streams that neither exist nor are dirty.
+func (s *Session) filterGone(ctx context.Context, streams []string) (gone []string, err error) {
 	states, err := s.job.Ledger.KeyStates(ctx, streams)
 	if err != nil {
 		return nil, err
