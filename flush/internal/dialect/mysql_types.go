@@ -116,6 +116,7 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo
 			reason:   fmt.Sprintf(reason, dbColumn.collation),
 			change:   alter + dbColumn.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
 			converts: t.Kind == value.Bytes,
+			onlyPads: strings.HasSuffix(dbColumn.collation, "_bin"),
 		}
 	}
 	return ambiguity{}

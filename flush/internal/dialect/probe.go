@@ -106,15 +106,19 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 }
 
 // HasAmbiguousPrefix reports whether one of the first width key columns may treat different texts as equal. Unlike
-// ProbeKeys, it uses the cached catalog, and can report too much.
-func (db *DB) HasAmbiguousPrefix(ctx context.Context, q Queryer, t *Table, width int) (bool, error) {
+// ProbeKeys, it uses the cached catalog, and can report too much. Padding counts only if the texts have spaces.
+func (db *DB) HasAmbiguousPrefix(ctx context.Context, q Queryer, t *Table, width int, hasSpaces bool) (bool, error) {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
 		return false, err
 	}
 	for i, column := range t.Key[:width] {
+		a := p.findAmbiguity(i)
+		if a.onlyPads && !hasSpaces {
+			continue
+		}
 		isText := column.Type.Kind == value.Text || column.Type.Kind == value.Bytes
-		if isText && (p.findAmbiguity(i).exists() || p.hasTrait(namedCollation)) {
+		if isText && (a.exists() || p.hasTrait(namedCollation)) {
 			return true, nil
 		}
 	}

@@ -225,6 +225,7 @@ type ambiguity struct {
 	reason   string
 	change   string // how to fix the column
 	converts bool   // a comparison converts the key, so that the text 7up may find the number 7
+	onlyPads bool   // equal keys differ only in trailing spaces
 }
 
 func (a ambiguity) exists() bool { return a.reason != "" }

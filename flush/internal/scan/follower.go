@@ -49,6 +49,7 @@ type follower struct {
 
 	// These fields buffer the changed keys that haven't been marked as dirty yet.
 	reported      map[string]*route.Route
+	marking       map[string]*route.Route // the previous buffer, which markReported may still be working on
 	reportedBytes int
 	reportedUpTo  time.Time // apart from gaps, all earlier changes have reached the buffer
 	markedUpTo    time.Time // the same for the dirty set

@@ -3,6 +3,7 @@ package sink
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -10,7 +11,12 @@ import (
 )
 
 // MayShareRows reports whether the columns that identify a mapping's Redis key may treat different names as equal.
-func (s *SQL) MayShareRows(ctx context.Context, r *route.Route) (bool, error) {
+// A collation that only ignores trailing spaces, such as utf8mb4_bin, counts if one of redisKeys has any.
+func (s *SQL) MayShareRows(ctx context.Context, r *route.Route, redisKeys []string) (bool, error) {
+	hasSpaces := slices.ContainsFunc(redisKeys, func(key string) bool {
+		placeholders, _ := r.Match(key)
+		return slices.ContainsFunc(placeholders, func(text string) bool { return strings.HasSuffix(text, " ") })
+	})
 	width := r.Table.ParentWidth
 	if r.DeletesEntries {
 		width = r.Mapper.OwnerWidth
@@ -18,7 +24,7 @@ func (s *SQL) MayShareRows(ctx context.Context, r *route.Route) (bool, error) {
 
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	return s.Tables.HasAmbiguousPrefix(ctx, s.DB, r.Table, width)
+	return s.Tables.HasAmbiguousPrefix(ctx, s.DB, r.Table, width, hasSpaces)
 }
 
 // SharesRows reports whether the stored rows of a primary key prefix are also those of one of the Redis keys. That

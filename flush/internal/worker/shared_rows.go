@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -26,7 +27,7 @@ func (s *Session) protectSharedRows(ctx context.Context, b *pendingBatch, r *rou
 	if len(deleted) == 0 || s.sink.SQL == nil || s.pauser.paused[r.Name] {
 		return nil
 	}
-	if mayShare, err := s.sink.SQL.MayShareRows(ctx, r); err != nil || !mayShare {
+	if mayShare, err := s.sink.SQL.MayShareRows(ctx, r, b.Keys()); err != nil || !mayShare {
 		return err
 	}
 	index, err := s.indexTwins(ctx, b, r, deleted)
@@ -34,16 +35,11 @@ func (s *Session) protectSharedRows(ctx context.Context, b *pendingBatch, r *rou
 		return err
 	}
 
-	for _, key := range deleted {
-		twins, err := s.liveTwins(ctx, r, key, index.remove(key))
-		if err != nil {
-			return err
-		}
-		if err := s.leaveRowsToTwins(ctx, b, r, key, twins); err != nil {
-			return err
-		}
+	twins, err := s.liveTwins(ctx, r, index, deleted)
+	if err != nil || len(twins) == 0 {
+		return err
 	}
-	return nil
+	return s.leaveRowsToTwins(ctx, b, r, twins)
 }
 
 // deletedKeys returns the Redis keys that are about to lose all their rows in a mapping's table.
@@ -90,6 +86,8 @@ func (s *Session) indexTwins(ctx context.Context, b *pendingBatch, r *route.Rout
 	}
 	if index == nil {
 		index = newTwinIndex(r)
+	} else {
+		index.nameAll()
 	}
 
 	// The deleted keys come first, so that their twins are stored by name.
@@ -99,7 +97,11 @@ func (s *Session) indexTwins(ctx context.Context, b *pendingBatch, r *route.Rout
 		return index, nil
 	}
 
+	// A new key is either yet to be reported, or reported but unmarked, or has a digest. Looking in this order misses none.
 	s.twins.Store(r, index)
+	if s.scans != nil {
+		index.add(s.scans.UnmarkedKeys()...)
+	}
 	err := s.job.Ledger.EachDigest(ctx, r.Reader().Name, func(keys, _ []string) error {
 		index.add(keys...)
 		return nil
@@ -112,40 +114,65 @@ func (s *Session) indexTwins(ctx context.Context, b *pendingBatch, r *route.Rout
 	return index, nil
 }
 
-// liveTwins returns the twins that exist and belong to the mapping. If key itself exists, it returns none.
-func (s *Session) liveTwins(ctx context.Context, r *route.Route, key string, twins []string) (live []string, err error) {
-	if len(twins) == 0 {
+// twinsByKey maps deleted Redis keys to their twins.
+type twinsByKey map[string][]string
+
+// liveTwins removes the deleted keys from the index, and returns their twins that exist and belong to the mapping. It
+// omits a key that has none, or that exists again.
+func (s *Session) liveTwins(ctx context.Context, r *route.Route, index *twinIndex, deleted []string) (twinsByKey, error) {
+	candidates := make(twinsByKey)
+	var names []string
+	for _, key := range deleted {
+		if twins := index.remove(key); len(twins) > 0 {
+			candidates[key] = twins
+			names = append(names, key)
+			names = append(names, twins...)
+		}
+	}
+	if len(names) == 0 {
 		return nil, nil
 	}
-	states, err := s.job.Ledger.KeyStates(ctx, append([]string{key}, twins...))
-	if err != nil || states[0].Exists {
+
+	names = lists.Distinct(names)
+	states, err := s.job.Ledger.KeyStates(ctx, names)
+	if err != nil {
 		return nil, err
 	}
-	for i, state := range states[1:] {
-		if owner, _ := s.job.Routes.Match(twins[i]); state.Exists && owner == r.Reader() {
-			live = append(live, twins[i])
+	isLive := make(map[string]bool)
+	for i, name := range names {
+		owner, _ := s.job.Routes.Match(name)
+		isLive[name] = states[i].Exists && owner == r.Reader()
+	}
+
+	live := make(twinsByKey)
+	for key, twins := range candidates {
+		twins = lists.Filter(twins, func(twin string) bool { return isLive[twin] })
+		if len(twins) > 0 && !isLive[key] {
+			live[key] = twins
 		}
 	}
 	return live, nil
 }
 
-// leaveRowsToTwins skips the delete of a Redis key if a twin has the same rows. It has the twins written again, because
-// the rows may hold the deleted key's values.
-func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *route.Route, key string, twins []string) error {
-	if len(twins) == 0 {
+// leaveRowsToTwins skips the delete of each Redis key whose twin has the same rows. It has the twins written again,
+// because the rows may hold the deleted key's values.
+func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *route.Route, twins twinsByKey) error {
+	hasTwins := func(c batch.Change) bool { return c.Route == r && c.IsDelete && len(twins[c.Mark.Key]) > 0 }
+	deletes := lists.Filter(b.Changes, hasTwins)
+	if len(deletes) == 0 {
 		return nil
 	}
-	isDelete := func(c batch.Change) bool { return c.Route == r && c.IsDelete && c.Mark.Key == key }
-	i := slices.IndexFunc(b.Changes, isDelete)
-	if i < 0 {
-		return nil
+	var names []string
+	for i := range deletes {
+		names = append(names, twins[deletes[i].Mark.Key]...)
 	}
-	change := b.Changes[i]
 
-	// A locked table or a full Redis must not hold up the other mappings, so only this key waits.
-	if s.sink.SQL.IsLocked(ctx, r) || !s.markTwins(ctx, r, twins) {
-		b.DeferLockedChange(&batch.Change{Route: r, Mark: change.Mark})
-		b.Changes = slices.DeleteFunc(b.Changes, isDelete)
+	// A locked table or a full Redis must not hold up the other mappings, so only these keys wait.
+	if s.sink.SQL.IsLocked(ctx, r) || !s.markTwins(ctx, r, lists.Distinct(names)) {
+		for i := range deletes {
+			b.DeferLockedChange(&batch.Change{Route: r, Mark: deletes[i].Mark})
+		}
+		b.Changes = slices.DeleteFunc(b.Changes, hasTwins)
 		return nil
 	}
 	if r.DeletesEntries {
@@ -153,12 +180,21 @@ func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *rout
 		return nil
 	}
 
-	isShared, err := s.sink.SQL.SharesRows(ctx, r, change.Cells, twins)
-	if err != nil || !isShared {
-		return err
+	var skips []ledger.Mark
+	for i := range deletes {
+		mark := deletes[i].Mark
+		isShared, err := s.sink.SQL.SharesRows(ctx, r, deletes[i].Cells, twins[mark.Key])
+		if err != nil {
+			return err
+		}
+		if !isShared {
+			delete(twins, mark.Key)
+			continue
+		}
+		skips = append(skips, mark)
 	}
-	b.Skips = append(b.Skips, change.Mark)
-	b.Changes = slices.DeleteFunc(b.Changes, isDelete)
+	b.Skips = append(b.Skips, skips...)
+	b.Changes = slices.DeleteFunc(b.Changes, hasTwins)
 	return nil
 }
 

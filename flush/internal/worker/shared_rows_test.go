@@ -1,12 +1,18 @@
 package worker_test
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -111,12 +117,9 @@ func TestRenamesAcrossBatchesKeepUnmappedColumns(t *testing.T) {
 	storetest.ForDatabases(t, []string{"SQLite"}, func(t *testing.T, database storetest.Database) {
 		env := newUserEnv(t, database)
 		env.DoMany(users, func(i int) []any { return []any{"HSET", fmt.Sprint("user:bob", i), "nick", "old"} })
-		env.Do("HSET", "user:ann", "nick", "old")
 		env.StartWorker("worker", env.Sink, func(cfg *flush.Config) { cfg.Batch = 2 })
-		env.WaitForRows("SELECT count(*) FROM u", fmt.Sprint(users+1))
-		env.WaitForScans()
-		env.Do("DEL", "user:ann")
 		env.WaitForRows("SELECT count(*) FROM u", fmt.Sprint(users))
+		env.WaitForScans()
 		env.Exec("UPDATE u SET note = 'kept'")
 
 		env.Do("EVAL", `for _, old in ipairs(redis.call('KEYS', 'user:*')) do
@@ -128,5 +131,113 @@ func TestRenamesAcrossBatchesKeepUnmappedColumns(t *testing.T) {
 		env.WaitForStatus("the renames are flushed", flushtest.IsFlushed)
 
 		env.AssertRows("SELECT count(*) FROM u WHERE note = 'kept'", fmt.Sprint(users))
+	})
+}
+
+// A scriptSpy reports the keys of each script before it runs.
+type scriptSpy struct {
+	flushtest.NoDeadlineConn
+	before func(keys []string)
+}
+
+func (c scriptSpy) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	c.before(keys)
+	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
+}
+
+// scriptCounts counts a worker's scripts, and those among them that read a page of digests.
+type scriptCounts struct{ all, digestPages atomic.Int64 }
+
+func newCountingStepper(env *flushtest.Env) (*stepper, *scriptCounts) {
+	var counts scriptCounts
+	digests := []string{env.Keys().Digests("u")}
+	conn := scriptSpy{NoDeadlineConn: env.Conn, before: func(keys []string) {
+		counts.all.Add(1)
+		if slices.Equal(keys, digests) {
+			counts.digestPages.Add(1)
+		}
+	}}
+	return newStepper(env, env.Begin(env.NewEngine(conn, nil))), &counts
+}
+
+func TestCostOfDeletingTwins(t *testing.T) {
+	t.Parallel()
+	const users, deletedInTurn = 60, 5
+	storetest.ForDatabases(t, []string{"SQLite"}, func(t *testing.T, database storetest.Database) {
+		env := newUserEnv(t, database)
+		worker, counts := newCountingStepper(env)
+		for i := range users {
+			env.SetMarked(fmt.Sprint("user:bob", i), "nick", "first")
+		}
+		worker.passUntilNoBacklog()
+
+		for i := range deletedInTurn {
+			env.DeleteMarked(fmt.Sprint("user:Bob", i))
+			worker.passUntilNoBacklog()
+		}
+		assert.Equal(t, counts.digestPages.Load(), 2, "loads of the index")
+
+		counts.all.Store(0)
+		for i := range users {
+			env.DeleteMarked(fmt.Sprint("user:Bob", i))
+		}
+		worker.passUntilNoBacklog()
+		if got := counts.all.Load(); got >= users {
+			t.Errorf("deleting %d twins ran %d scripts, want fewer than one each", users, got)
+		}
+		env.AssertRows("SELECT count(*) FROM u", fmt.Sprint(users))
+	})
+}
+
+// utf8mb4_bin distinguishes case, but ignores trailing spaces.
+func TestBinaryCollationNeedsIndexOnlyForSpaces(t *testing.T) {
+	t.Parallel()
+	storetest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, database storetest.Database) {
+		env := newUserEnv(t, database)
+		env.Exec("ALTER TABLE u MODIFY id VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL")
+		worker, counts := newCountingStepper(env)
+		for _, id := range []string{"bob ", "Bob", "bob"} {
+			env.SetMarked("user:"+id, "nick", id)
+			worker.passUntilNoBacklog()
+		}
+
+		env.DeleteMarked("user:Bob")
+		worker.passUntilNoBacklog()
+		assert.Equal(t, counts.digestPages.Load(), 0, "loads of the index")
+
+		env.DeleteMarked("user:bob ")
+		worker.passUntilNoBacklog()
+		env.AssertRows("SELECT nick FROM u", "bob")
+	})
+}
+
+// A large burst of renames is marked in several requests, so the first delete can overtake the mark of its new name.
+func TestFirstDeleteSeesTwinThatIsNotMarkedYet(t *testing.T) {
+	t.Parallel()
+	storetest.ForDatabases(t, []string{"SQLite"}, func(t *testing.T, database storetest.Database) {
+		env := newUserEnv(t, database)
+		var isMarking atomic.Bool
+		ctx, cancel := context.WithCancel(t.Context())
+		conn := scriptSpy{NoDeadlineConn: env.Conn, before: func(keys []string) {
+			if slices.Contains(keys, "user:Bob") && isMarking.CompareAndSwap(false, true) {
+				<-ctx.Done()
+			}
+		}}
+		env.Do("HSET", "user:bob", "nick", "old")
+		engine := env.NewEngine(conn, nil)
+		locks := env.NewLocks(lockkeeper.Config{})
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer cancel()
+		running.Go(func() { _ = engine.Run(ctx, locks) })
+		env.WaitForRows("SELECT nick FROM u", "old")
+		env.WaitForScans()
+		env.Exec("UPDATE u SET note = 'kept'")
+
+		env.Do("HSET", "user:Bob", "nick", "new")
+		env.WaitFor("change capture marks the new key", isMarking.Load)
+		env.DeleteMarked("user:bob")
+
+		env.WaitForRows("SELECT nick, note FROM u", "new kept")
 	})
 }

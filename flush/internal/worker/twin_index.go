@@ -14,7 +14,8 @@ import (
 // user:bob and user:Bob. It may list keys that no longer exist. It is safe for concurrent use.
 //
 // Nearly every key is alone in its group, so the first key of a group is stored only as a hash. Its name is stored if
-// it is added again after the group has got a second key.
+// it is added again after the group has got a second key. If a name is missing nevertheless, the mapping does have
+// twins, so the second load stores all names, and no third one is needed.
 type twinIndex struct {
 	route *route.Route
 	seed  maphash.Seed
@@ -23,6 +24,8 @@ type twinIndex struct {
 	hashed map[twinGroup]uint64
 	named  map[twinGroup][]string
 	loaded int // the number of groups after the last load
+
+	namesAll bool // no more keys are stored as hashes
 }
 
 // A twinGroup is the hash of a key's folded placeholder values.
@@ -58,7 +61,7 @@ func (x *twinIndex) add(keys ...string) {
 			continue
 		}
 		x.removeLocked(group, key)
-		if _, hasFirst := x.hashed[group]; hasFirst || len(x.named[group]) > 0 {
+		if _, hasFirst := x.hashed[group]; hasFirst || len(x.named[group]) > 0 || x.namesAll {
 			x.named[group] = append(x.named[group], key)
 		} else {
 			x.hashed[group] = maphash.String(x.seed, key)
@@ -95,6 +98,14 @@ func (x *twinIndex) hasUnnamedTwin(key string) bool {
 	group, _ := x.groupOf(key)
 	hash, ok := x.hashed[group]
 	return ok && hash != maphash.String(x.seed, key)
+}
+
+// nameAll makes the index store every name from now on. A load must follow, to replace the hashes.
+func (x *twinIndex) nameAll() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.namesAll = true
+	x.hashed = nil
 }
 
 // finishLoad records that all of the mapping's keys have been added.
