@@ -123,6 +123,7 @@ func TestRunNowStartsOneRun(t *testing.T) {
 
 	perform(t, tab, chromedp.Navigate(loginURL(dashboard, viewerLogin, ownSite, job)))
 	waitForText(t, tab, "every 24h")
+	waitForText(t, tab, "idle")
 	waitUntil(t, tab, "a viewer sees no actions", hasNoActions)
 
 	perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, job)))
