@@ -4,7 +4,6 @@
 //	make soak ARGS='[-duration 10m] [-seed N] [-keep DIR] [-workers N] [-loops N] [-overtakes N]'
 //	make soak ARGS='-topology sentinel|cluster [-pause] [-failovers N] [...]'
 //	make soak ARGS='-duration 0 -scenes N [-only REGEXP] [-topology sentinel|cluster] [-seed N]'
-//	make soak ARGS='-planned bin/lockkeeper -failovers N [-keep DIR]'
 //	make soak ARGS='-check DIR'
 //
 // It starts a persistent redis-server, and worker processes that each connect through a proxy. The workers contend for
@@ -30,9 +29,6 @@
 // with some workers. The anomalies documented in docs/operations/redis-failover.md are counted but tolerated if the
 // servers' files show that the failover lost writes to that lock, or if a former primary responded before learning of
 // its successor. With -pause, two concurrent holders are a violation even then.
-//
-// With -planned, the given binary runs commands and guarded jobs instead, during SENTINEL FAILOVER. Commands under the
-// same lock must not overlap, and no tick may start twice.
 //
 // After each round, package oracle and liveness.go check the history. On a violation, soak prints the preceding events,
 // keeps the history directory and exits with code 1. Use -check to recheck that directory.
@@ -103,7 +99,6 @@ type options struct {
 	topology  string
 	pause     bool
 	failovers int
-	planned   string
 	scenes    int
 	only      string
 }
@@ -130,7 +125,6 @@ func main() {
 	flag.StringVar(&o.topology, "topology", onOneServer, onOneServer+", "+onSentinel+" or "+onCluster)
 	flag.BoolVar(&o.pause, "pause", false, "use Config.FailoverPause, and allow no two holders after a failover")
 	flag.IntVar(&o.failovers, "failovers", 0, "end after so many failovers, and not after the duration")
-	flag.StringVar(&o.planned, "planned", "", "make planned failovers under run and schedule of this `binary`")
 	flag.IntVar(&o.scenes, "scenes", 1, "rounds of scenes before the random faults, about 90 s each")
 	flag.StringVar(&o.only, "only", "", "run only the scenes whose titles match this `regexp`, such as \"^overload.*WithReplicas\"")
 	flag.Parse()
@@ -160,10 +154,6 @@ func soak(ctx context.Context, w io.Writer, o options) (*summary, error) {
 
 	if !rig.Supported {
 		return nil, errors.New("this needs Linux: one clock for all processes, and children that die with their parent")
-	}
-
-	if o.planned != "" {
-		return nil, soakPlanned(ctx, w, o)
 	}
 
 	if err := o.complete(); err != nil {
