@@ -21,7 +21,6 @@
 //	S7      the holder is suspended for twice the TTL, and resumed
 //	S8      Redis is paused while a client acquires a free lock
 //	S9      a semaphore of 5 slots, 64 clients
-//	S10     Redis cost of acquiring a free semaphore slot, with and without other holders
 //	S11     an uncontended multi-lock of 2 or 8 names; S11w: 8 processes contend for 2 names
 //	S12     an outage under load: calls arrive at a fixed rate while Redis is unresponsive or restarts
 //	S13     free locks behind Sentinel with each failover setting; 1, 16 and 128 goroutines

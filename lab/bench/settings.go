@@ -4,7 +4,7 @@ import "time"
 
 // settings say how long and how often the scenarios measure.
 type settings struct {
-	reps int // of S1 to S4, S8 to S11, S13 and S14
+	reps int // of S1 to S4, S8, S9, S11, S13 and S14
 
 	free       time.Duration // S1, S1try: for the system alone, and again in turns with the raw loop; S11
 	throughput time.Duration // S2, S13, S14
@@ -33,7 +33,6 @@ type settings struct {
 
 	slotsSettle time.Duration // S9: before the measurement, until each client has had its first turn
 	slotsBusy   time.Duration // S9: a multiple of 3 s, because each waiting client of Lockkeeper pings that often
-	rounds      int           // S10
 
 	outages       []outage      // S12
 	ownRate       bool          // S12: each system gets half of its own capacity, and not of that of the slowest
@@ -59,7 +58,7 @@ func defaultSettings() settings {
 		pairTTL: 3 * time.Second, crashes: 20, crashesOf: 5, atOnce: 10, otherKeys: 10_000,
 		patience: 9 * time.Second, pauses: 3,
 		stall: 60 * time.Millisecond, stuckAfter: 5 * time.Second,
-		slotsSettle: 400 * time.Millisecond, slotsBusy: 3 * time.Second, rounds: 12,
+		slotsSettle: 400 * time.Millisecond, slotsBusy: 3 * time.Second,
 		outages: allOutages(), capacity: time.Second, healthy: 2 * time.Second,
 		silence: 10 * time.Second, downtime: 2 * time.Second, recoverWithin: 15 * time.Second,
 	}
@@ -75,7 +74,6 @@ func quickSettings() settings {
 	s.holders, s.busy = []string{"redislock", "rueidislock-tuned", "lockkeeper-rueidis"}, []string{"lockkeeper-rueidis"}
 	s.pairTTL, s.crashes, s.crashesOf, s.patience = time.Second, 10, 5, 4*time.Second
 	s.pauses, s.stuckAfter = 2, 2*time.Second
-	s.rounds = 5
 	s.outages, s.silence, s.recoverWithin = s.outages[:1], 3*time.Second, 5*time.Second
 	return s
 }
