@@ -17,9 +17,9 @@ import (
 //   - An owner is the owner token, which identifies one attempt to acquire a lock.
 //   - A hold is a lock that Redis has granted to this process. Local calls take turns using it, each with its own Lease.
 //   - A sharer is a reader or a semaphore holder.
-//   - An undo is a background release of anything that a failed call may have acquired. A withdrawal makes Try wait for
+//   - An undo is a background release of anything that a failed call may have acquired. A cleanup barrier makes Try wait for
 //     it.
-//   - The keeper is the client's goroutine that renews leases and polls on behalf of waiters.
+//   - The watchdog is the client's goroutine that renews leases and polls on behalf of waiters.
 
 // Try acquires the lock if it is free, in one round trip and without waiting. If the lock is held, the error matches
 // [ErrHeld] and identifies the holder. If Redis is unavailable, the error matches [ErrUnavailable], and any lock that
@@ -147,9 +147,9 @@ const maxRepeatingTries = 2000
 func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c := l.c
 	now := c.clock.NowOrEarlier()
-	machine := core.NewTry(l.kind.Terms, now, min(mode.until, c.clock.DeadlineOf(ctx)))
+	machine := core.NewTry(l.options.Terms, now, min(mode.until, c.clock.DeadlineOf(ctx)))
 	// An earlier call on this client may still be releasing the lock. Wait for it, using up to half of the timeout.
-	if c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2)) {
+	if c.barriers.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2)) {
 		now = c.clock.Now()
 	}
 
@@ -157,7 +157,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	var overdue *asyncRequest  // the first request, while it continues beyond its deadline
 	var hasResentReleases bool // Try has resent a release that an outage delayed
 	for isFirst := true; ; isFirst = false {
-		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Deadline: machine.Deadline(now)}}
+		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Options: l.options, Sent: now, Deadline: machine.Deadline(now)}}
 		r.notAfter = c.transport.ServerTime(machine.Until())
 		machine.Asked(r.notAfter)
 		r.Deadline = c.health.StretchDeadline(now, r.Deadline, machine.Until())
@@ -184,8 +184,8 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 			continue
 		}
 
-		if result.Answer == core.Held && !hasResentReleases && c.resendPendingReleases(l.key(), now) {
-			c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2))
+		if result.Status == core.Held && !hasResentReleases && c.resendPendingReleases(l.key(), now) {
+			c.barriers.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2))
 			now = c.clock.Now()
 			hasResentReleases = true
 			continue
@@ -213,7 +213,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 	l := r.lock
 	c := l.c
 	first := &firstCall{call: l.newCall(ctx, mode)}
-	first.hold.core = core.NewHold(r.Owner, r.Kind, r.Sent, grant)
+	first.hold.core = core.NewHold(r.Owner, r.Options, r.Sent, grant)
 	first.hold.core.Unanswered = unanswered
 	c.mu.Lock()
 	if c.closed {
@@ -228,7 +228,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 		first.hold.start(nil, l)
 	} else {
 		first.waitQueue.open(l, l.key(), c.newMutexOwner)
-		first.waitQueue.core.Take(now, first.hold.core)
+		first.waitQueue.core.StartHold(now, first.hold.core)
 		first.waitQueue.isContended = true // for later calls, which wait behind this one; this call itself has not waited
 		first.hold.start(&first.waitQueue, l)
 	}
@@ -264,7 +264,7 @@ func (l *Lock) waitInQueue(ctx context.Context, mode acquireMode) (*Lease, error
 		*a = l.newCall(ctx, mode)
 	}
 
-	a.waiter = core.Waiter{Call: a, Kind: l.kind}
+	a.waiter = core.Waiter{Call: a, Options: l.options}
 	if wq.core.Join(now, &a.waiter).Ask {
 		a.sendFirstRequest(ctx, wq, now, deadline)
 	}
@@ -305,7 +305,7 @@ type firstCall struct {
 }
 
 // sendFirstRequest sends a queue's first request from the caller's goroutine, which saves two goroutine switches. The
-// keeper sends later ones. The client's mutex must be held, and is unlocked during the request.
+// watchdog sends later ones. The client's mutex must be held, and is unlocked during the request.
 func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now, deadline core.Instant) {
 	c := a.lock.c
 	if c.health.IsSlowOrDown(a.lock.key()) { // the caller must be able to return before Redis responds
@@ -335,7 +335,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 	}
 
 	a.ready = make(chan struct{}, 1)
-	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise, the next response shows whether there is a holder to wait for
+	if queue.lastObservation(c.clock.NowOrEarlier()).err == nil { // otherwise, the next response shows whether there is a holder to wait for
 		c.listen()
 	}
 	c.mu.Unlock()
@@ -356,7 +356,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 		}
 
 		now := c.clock.Now()
-		last := queue.lastAnswer(now)
+		last := queue.lastObservation(now)
 		// When leaveTimer fires, leave only if a holder is known to be the cause. Otherwise, wait until ctx is done.
 		leaves := a.hasGivenUp() || (last.held != nil && last.err == nil)
 		if leaves {
@@ -387,12 +387,12 @@ func (a *call) watchContext(ctx context.Context) {
 
 // errorAtEnd returns the error of a call that has left its queue. A call that has left early, because of
 // acquireMode.reserve, first waits for its deadline, and reports an outage that has begun meanwhile.
-func (a *call) errorAtEnd(ctx context.Context, queue localQueue, last answer) error {
+func (a *call) errorAtEnd(ctx context.Context, queue localQueue, last observation) error {
 	c := a.lock.c
 	if !a.hasGivenUp() {
 		<-a.ctxDone
 		c.mu.Lock()
-		last.err = queue.lastAnswer(c.clock.Now()).err
+		last.err = queue.lastObservation(c.clock.Now()).err
 		c.mu.Unlock()
 	}
 
@@ -458,16 +458,16 @@ func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 		longest = 0
 	}
 
-	if h.current == nil { // this is the first turn, so the keeper does not know the hold yet
-		h.core.Lease.Limit(now, longest)
-		c.keeper.Hold(&h.core.Lease)
+	if h.current == nil { // this is the first turn, so the watchdog does not know the hold yet
+		h.core.Lease.SetMaxHold(now, longest)
+		c.watchdog.Track(&h.core.Lease)
 	} else {
-		c.keeper.Limit(&h.core.Lease, now, longest)
+		c.watchdog.SetMaxHold(&h.core.Lease, now, longest)
 	}
 
 	h.current = l
 	h.backgroundCtx = &a.backgroundCtx
-	c.wakeKeeperLocked(now)
+	c.wakeWatchdogLocked(now)
 	a.lease = l
 	a.isTooLate = a.hasGivenUp()
 	a.wake()
@@ -488,8 +488,8 @@ func (a *call) wake() {
 // A localQueue is where a call waits inside its process: the queue of a mutex, or the queue of a semaphore or of
 // readers. Its methods need the client's mutex.
 type localQueue interface {
-	// lastAnswer returns the lock's holder and the last Redis error, if known.
-	lastAnswer(now core.Instant) answer
+	// lastObservation returns the lock's holder and the last Redis error, if known.
+	lastObservation(now core.Instant) observation
 
 	// leave removes a call that has neither its lease nor an error.
 	leave(a *call, now core.Instant)
@@ -498,8 +498,8 @@ type localQueue interface {
 // A mutexQueue adapts a call's mutex wait queue to localQueue.
 type mutexQueue struct{ *call }
 
-func (r mutexQueue) lastAnswer(now core.Instant) answer {
-	last := r.waitQueue.lastAnswer(now)
+func (r mutexQueue) lastObservation(now core.Instant) observation {
+	last := r.waitQueue.lastObservation(now)
 	if last.held == nil && r.waitQueue.heldUntil > r.joined { // the call waited behind a local holder, and the process is reacquiring
 		last.held = &HeldError{Name: r.lock.name}
 	}

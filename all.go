@@ -129,7 +129,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 // acquireParts acquires the locks sequentially, and releases them all on error. lost is set if a lease ended before the
 // last lock was acquired. busy is the lock that takeFreeParts found held, or nil.
 func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock) (parts []*Lease, lost, err error) {
-	ctx, cancel := new(hostcall.Parent).WithCancelCause(parent) // the keeper may call cancel
+	ctx, cancel := new(hostcall.Parent).WithCancelCause(parent) // the watchdog may call cancel
 	defer cancel(nil)
 
 	parts = make([]*Lease, 0, len(l.parts))
@@ -208,8 +208,8 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 		keys[i] = part.lock.key()
 	}
 
-	c.startWithdrawal(keys, func() { _ = releaseParts(ctx, parts) }) // the TTL frees a lock whose release fails
-	c.withdrawals.await(ctx, c.clock, keys[0], until)
+	c.startCleanup(keys, func() { _ = releaseParts(ctx, parts) }) // the TTL frees a lock whose release fails
+	c.barriers.await(ctx, c.clock, keys[0], until)
 }
 
 // combineParts returns the multi-lock lease, and starts each part's WithMaxHold limit.
@@ -247,7 +247,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 
 	start := time.Now()
 	now := c.clock.NowOrEarlier()
-	deadline := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
+	deadline := min(c.clock.DeadlineOf(ctx), now.Add(core.FirstRequestTimeout))
 	notAfter := c.transport.ServerTime(deadline)
 	requests := l.requestsForParts(now)
 	describe := func(i int) lockproto.Acquire { return requests[i].describe(l.parts[i].ttl, lockproto.QueueTerms{}) }
@@ -270,11 +270,11 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	grants := validGrants(requests, reply, c.clock.Now())
 	if grants == nil { // the request may have acquired the locks, but the call can't rely on them
 		var unanswered core.Unanswered
-		if err != nil && classifyError(err).Answer == core.NoAnswer {
+		if err != nil && classifyError(err).Status == core.NoAnswer {
 			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter, Only: true}
 		}
 
-		c.withdrawRequests(ctx, requests, unanswered)
+		c.undoRequests(ctx, requests, unanswered)
 		return nil, nil, err
 	}
 
@@ -293,7 +293,7 @@ func (l *Lock) requestsForParts(now core.Instant) []acquireRequest {
 			owner = part.ownerWith(token)
 		}
 
-		requests[i] = acquireRequest{lock: part, Request: core.Request{Owner: owner, Kind: part.kind, Sent: now}}
+		requests[i] = acquireRequest{lock: part, Request: core.Request{Owner: owner, Options: part.options, Sent: now}}
 	}
 
 	return requests
@@ -342,7 +342,7 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 		r := &requests[i]
 		grant := reply.Grant(i)
 		result := r.resultOf(&grant)
-		if result.Answer != core.Granted || now >= r.Kind.Terms.Until(r.Sent) {
+		if result.Status != core.Granted || now >= r.Options.Terms.Until(r.Sent) {
 			return nil
 		}
 
@@ -352,13 +352,13 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 	return grants
 }
 
-// withdrawRequests releases anything that the requests acquired.
-func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, unanswered core.Unanswered) {
+// undoRequests releases anything that the requests acquired.
+func (c *Client) undoRequests(ctx context.Context, requests []acquireRequest, unanswered core.Unanswered) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	for i := range requests {
-		c.withdrawLocked(newUndo(ctx, requests[i].lock, requests[i].Owner, unanswered, 0))
+		c.startUndoWithBarrierLocked(newUndo(ctx, requests[i].lock, requests[i].Owner, unanswered, 0))
 	}
 }
 
@@ -370,7 +370,7 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 	for i := range requests {
 		part, err := requests[i].beginHold(ctx, mode, grants[i], now, core.Unanswered{})
 		if err != nil {
-			c.withdrawRequests(ctx, requests[i+1:], core.Unanswered{})
+			c.undoRequests(ctx, requests[i+1:], core.Unanswered{})
 			_ = releaseParts(ctx, parts[:i]) // the TTL frees a lock whose release fails
 			return nil, err
 		}
@@ -445,7 +445,7 @@ func sendCombinedRelease(ctx context.Context, releases []*release) {
 	}}.Encode()
 	now := c.clock.Now()
 	raw, err := c.send(ctx, c.health.StretchDeadline(now, min(until, machine.Start(now).Until), until), request)
-	if err != nil && classifyError(err).Answer != core.NoAnswer { // the script has deleted nothing
+	if err != nil && classifyError(err).Status != core.NoAnswer { // the script has deleted nothing
 		return
 	}
 

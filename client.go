@@ -29,7 +29,7 @@ type Client struct {
 	conn        Conn
 	cfg         Config
 	givenLogger *slog.Logger // Config.Logger before defaults, so it may be nil
-	noWaitLog   *slog.Logger // Config.Logger for the keeper and for code that holds mu
+	noWaitLog   *slog.Logger // Config.Logger for the watchdog and for code that holds mu
 	id          string       // random; part of the value of each lock that it holds, and of its channel's name
 	clock       *clock.Clock
 	tasks       *tasks.Group
@@ -39,10 +39,10 @@ type Client struct {
 	replicas    *replication.Replicas
 	scripts     *lockproto.Scripts
 	batchers    clientBatchers
-	withdrawals withdrawals    // background releases that a later Try waits for
-	watches     replicaWatches // whether the replicas confirm the grants of each lock
-	losses      recentLosses   // rate-limits the warnings about lost leases
-	ended       chan struct{}  // closed when shutdown is complete
+	barriers    cleanupBarriers // background releases that a later Try waits for
+	watches     replicaWatches  // whether the replicas confirm the grants of each lock
+	losses      recentLosses    // rate-limits the warnings about lost leases
+	ended       chan struct{}   // closed when shutdown is complete
 
 	endHooks     hostcall.Runner // background calls of Trace.Lose and Trace.End
 	renewalHooks hostcall.Runner // background calls of Trace.Renew and Trace.Late
@@ -54,26 +54,26 @@ type Client struct {
 	asyncRequests    atomic.Int32  // acquire requests that run in goroutines of their own
 	repeatingTries   atomic.Int32  // Try calls that are retrying
 	confirmTime      atomic.Int64  // typical time for replicas to acknowledge a grant
-	lateWakeUps      atomic.Uint64 // how often the keeper was woken late
+	lateWakeUps      atomic.Uint64 // how often the watchdog was woken late
 	nextSlotsWarning atomic.Int64  // a core.Instant: when to warn again that callers disagree on a semaphore's size
 	isPauseChecked   atomic.Bool   // the server was probed for Config.FailoverPause support
 
 	// mu guards the fields below, and the leases, holds, queues and undos of the client. A function whose name ends in
 	// Locked needs it. Code that holds it must not call the host's code: a logger, a hook or a method of a caller's context.
-	mu              sync.Mutex
-	closed          bool
-	shutdown        shutdown // valid once closed is set
-	keeper          core.Keeper
-	isKeeperStarted bool
-	keeperWakesAt   core.Instant
-	keeperWakeUp    chan struct{}
-	waitQueues      map[string]*waitQueue           // the client's queue positions, by waitQueue.id
-	sharerQueues    map[sharerQueueKey]*sharerQueue // the calls that wait for a semaphore or as readers
-	retryQueues     map[retryQueueKey]*retryQueue   // the requests that wait for their turn after a failure
-	undos           undos                           // background cleanup after failed calls
-	releasing       map[lockOwner]struct{}          // owners whose release is being retried
-	awaitingRelease map[*hold]struct{}              // holds ended by Release or Close, until they are released or left to an undo
-	listener        listener
+	mu                sync.Mutex
+	closed            bool
+	shutdown          shutdown // valid once closed is set
+	watchdog          core.Watchdog
+	isWatchdogStarted bool
+	watchdogWakesAt   core.Instant
+	watchdogWakeUp    chan struct{}
+	waitQueues        map[string]*waitQueue           // the client's queue positions, by waitQueue.id
+	sharerQueues      map[sharerQueueKey]*sharerQueue // the calls that wait for a semaphore or as readers
+	retryQueues       map[retryQueueKey]*retryQueue   // the requests that wait for their turn after a failure
+	undos             undos                           // background cleanup after failed calls
+	releasing         map[lockOwner]struct{}          // owners whose release is being retried
+	awaitingRelease   map[*hold]struct{}              // holds ended by Release or Close, until they are released or left to an undo
+	listener          listener
 
 	pendingReleases map[string][]*pendingRelease // releases that continue after their caller has returned, by key
 	pastMaxHold     map[*hold]struct{}           // locks that have reached their WithMaxHold, and are not freed yet
@@ -117,7 +117,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 	group := tasks.New()
 	t := transport.New(transport.Config{
 		Conn: conn, Prefix: cfg.Prefix, Clock: clk, Tasks: group, Replicas: replicas, IsServerInProcess: isInProcess(conn),
-		IsFailure: func(err error) bool { return classifyError(err).Answer.IsFailure() },
+		IsFailure: func(err error) bool { return classifyError(err).Status.IsFailure() },
 	})
 	c := &Client{
 		conn:            conn,
@@ -136,8 +136,8 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		replicas:        replicas,
 		scripts:         loadScripts(&cfg, t.Layout().HasOneAddress()),
 		ended:           make(chan struct{}),
-		keeperWakesAt:   core.Never,
-		keeperWakeUp:    make(chan struct{}, 1),
+		watchdogWakesAt: core.Never,
+		watchdogWakeUp:  make(chan struct{}, 1),
 		waitQueues:      make(map[string]*waitQueue),
 		sharerQueues:    make(map[sharerQueueKey]*sharerQueue),
 		retryQueues:     make(map[retryQueueKey]*retryQueue),

@@ -101,7 +101,7 @@ func (c *Client) beginClose(ctx context.Context, isHurried bool) (leases []*Leas
 		wq.rejectAll(func(*Lock) error { return ErrClosed })
 	}
 
-	for _, l := range c.keeper.Leases() {
+	for _, l := range c.watchdog.Leases() {
 		c.awaitingRelease[holdOf(l)] = struct{}{}
 	}
 
@@ -159,9 +159,9 @@ func (l *Lease) awaitWork() {
 	c.mu.Lock()
 	l.workStopped = stopped
 	l.signalIfStoppedLocked()
-	margin := h.core.Kind.Terms.Margin
+	margin := h.core.Options.Terms.Margin
 	if l.lock.maxHold > 0 { // Extend does not change the margin of WithMaxHold
-		margin = l.lock.kind.Terms.Margin
+		margin = l.lock.options.Terms.Margin
 	}
 
 	until := c.shutdown.WorkDeadline(&h.core.Lease, margin)

@@ -20,7 +20,7 @@ import (
 )
 
 // This file implements leases. A process has one hold on a lock in Redis, which its calls use in turn, each with its
-// own Lease. The client's keeper goroutine renews the hold (renew.go).
+// own Lease. The client's watchdog goroutine renews the hold (renew.go).
 //
 // Unless renewed, a lease ends one safety margin before its Redis key expires, so that the work has time to stop.
 // internal/lock/core/margin_and_intervals.go defines the margin and the renewal interval.
@@ -244,14 +244,14 @@ func (l *Lease) errAt(now core.Instant, hooks hookMode) error {
 	h := l.hold
 	end := h.core.Lease.End()
 	isValid := end == core.NotEnded && now < h.core.Lease.Until()
-	if c.closed && (isValid || end == core.Withdrawn) { // closing is not a loss
+	if c.closed && (isValid || end == core.Untracked) { // closing is not a loss
 		c.mu.Unlock()
 		return l.finish(ErrClosed, hooks)
 	}
 
 	isActive := l.err == nil
-	isDraining := l.err == ErrClosed && end == core.NotEnded // once Close times out, no keeper notices the expiry
-	if (isActive || isDraining) && c.keeper.Expire(&h.core.Lease, now) {
+	isDraining := l.err == ErrClosed && end == core.NotEnded // once Close times out, no watchdog notices the expiry
+	if (isActive || isDraining) && c.watchdog.Expire(&h.core.Lease, now) {
 		c.mu.Unlock()
 		h.lose(h.core.Lease.End(), now, hooks)
 		c.mu.Lock()
@@ -364,7 +364,7 @@ func (l *Lease) cancel(err error) (needsEndHook bool, why error) {
 func (l *Lease) lostError(end core.End) error {
 	e := &LostError{Name: l.lock.name, Fence: l.Fence()}
 	switch end {
-	case core.Taken:
+	case core.OwnerLost:
 		e.Reason = script.NotOurs
 	case core.MaxHoldReached:
 		e.Reason = fmt.Sprintf("held for %s, the longest time that WithMaxHold allows", l.lock.maxHold)
@@ -384,9 +384,9 @@ func (l *Lease) endAsLost() error {
 	c := l.lock.c
 	now := c.clock.Now()
 	c.mu.Lock()
-	end := c.keeper.Taken(&l.hold.core.Lease)
+	end := c.watchdog.MarkOwnerLost(&l.hold.core.Lease)
 	c.mu.Unlock()
-	if end != core.Withdrawn { // released meanwhile
+	if end != core.Untracked { // released meanwhile
 		l.hold.lose(end, now, directHooks)
 	}
 
@@ -397,7 +397,7 @@ func (l *Lease) endAsLost() error {
 func (l *Lease) changeEndToLoss(hooks hookMode) error {
 	c := l.lock.c
 	c.mu.Lock()
-	err := l.lostError(core.Taken)
+	err := l.lostError(core.OwnerLost)
 	l.err = err
 	isUnconfirmed := l.isUnconfirmed
 	c.mu.Unlock()
@@ -416,15 +416,15 @@ func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
 	return &HeldError{
 		Name: l.lock.name,
 		Holder: Holder{
-			Owner: l.Owner(), Fence: l.Fence(), Label: h.Kind.Label, Since: l.lock.c.clock.WallTime(l.began),
+			Owner: l.Owner(), Fence: l.Fence(), Label: h.Options.Label, Since: l.lock.c.clock.WallTime(l.began),
 			Reader: s.isReader(), Slots: s.slots, Slot: h.Slot,
 		},
-		Left: max(0, h.Lease.Until().Sub(now)+h.Kind.Terms.Margin),
+		Left: max(0, h.Lease.Until().Sub(now)+h.Options.Terms.Margin),
 	}
 }
 
 // callAtEnd registers f to run when the lease ends, replacing any earlier callback. If the lease has already ended, f
-// runs immediately. The keeper may call f, so f must not call the host's code.
+// runs immediately. The watchdog may call f, so f must not call the host's code.
 func (l *Lease) callAtEnd(f func(error)) {
 	c := l.lock.c
 	c.mu.Lock()
@@ -440,11 +440,11 @@ func (l *Lease) callAtEnd(f func(error)) {
 type boundKey struct{}
 
 // boundContext checks the lease's clock in each call of Err. So after SIGSTOP and SIGCONT, the work's
-// next check notices a loss, even before the keeper has run.
+// next check notices a loss, even before the watchdog has run.
 type boundContext struct {
 	context.Context
 	lease  *Lease
-	parent hostcall.Parent // lets the keeper call cancel
+	parent hostcall.Parent // lets the watchdog call cancel
 	cancel context.CancelCauseFunc
 }
 
@@ -486,10 +486,10 @@ type hold struct {
 	mayBeRaised bool             // RaiseFence was called, so the server may have a larger fencing token
 }
 
-// holdOf returns the hold to which one of the keeper's records belongs.
-func holdOf(l *core.Lease) *hold { return l.Holder.(*hold) }
+// holdOf returns the hold to which one of the watchdog's records belongs.
+func holdOf(l *core.LeaseState) *hold { return l.Holder.(*hold) }
 
-// start links a new hold with its queue, its lock and the keeper's record.
+// start links a new hold with its queue, its lock and the watchdog's record.
 func (h *hold) start(wq *waitQueue, l *Lock) {
 	h.waitQueue = wq
 	h.lock = l
@@ -510,7 +510,7 @@ const anyFence = 0
 func (h *hold) lose(end core.End, now core.Instant, hooks hookMode) {
 	c := h.lock.c
 	c.mu.Lock()
-	c.keeper.Drop(&h.core.Lease)
+	c.watchdog.Untrack(&h.core.Lease)
 	if end == core.MaxHoldReached {
 		h.freeAfterMarginLocked(now)
 	}
@@ -537,8 +537,8 @@ func (l *Lease) startMaxHold() {
 
 	if l.outer == nil {
 		if validity := &l.hold.core.Lease; validity.End() == core.NotEnded {
-			c.keeper.Limit(validity, now, longest)
-			c.wakeKeeperLocked(now)
+			c.watchdog.SetMaxHold(validity, now, longest)
+			c.wakeWatchdogLocked(now)
 		}
 
 		return
@@ -563,7 +563,7 @@ func (l *Lease) startMaxHold() {
 func (l *Lease) endAtMaxHold() {
 	c := l.lock.c
 	l.loseWithInner(core.MaxHoldReached, queuedHooks)
-	if backoff.Sleep(c.tasks.Context(), l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
+	if backoff.Sleep(c.tasks.Context(), l.lock.options.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
 		return
 	}
 
@@ -584,7 +584,7 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 
 	c := h.lock.c
 	c.pastMaxHold[h] = struct{}{}
-	left := h.core.Lease.Until().Sub(now) + h.current.lock.kind.Terms.Margin
+	left := h.core.Lease.Until().Sub(now) + h.current.lock.options.Terms.Margin
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()

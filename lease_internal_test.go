@@ -69,14 +69,14 @@ func setupSuspendableLease(t *testing.T) (*fakeHost, *Lease, context.Context) {
 	return host, lease, ctx
 }
 
-// Timers stop while the host is suspended. The keeper's next check is at most half a safety margin after the host
+// Timers stop while the host is suspended. The watchdog's next check is at most half a safety margin after the host
 // resumes, so it detects the loss before the key expires.
 func TestSuspendEndsALeaseWithinHalfAMargin(t *testing.T) {
 	const suspension = 8900 * time.Millisecond
 	const halfMargin = 500 * time.Millisecond
 	for name, prepare := range map[string]func(t *testing.T, host *fakeHost, lease *Lease) *Lease{
 		"first lease": func(_ *testing.T, _ *fakeHost, lease *Lease) *Lease { return lease },
-		"acquired while the keeper sleeps after a short hold": func(t *testing.T, _ *fakeHost, lease *Lease) *Lease {
+		"acquired while the watchdog sleeps after a short hold": func(t *testing.T, _ *fakeHost, lease *Lease) *Lease {
 			require.NoError(t, lease.Release(t.Context()))
 			time.Sleep(600 * time.Millisecond)
 			next, err := lease.lock.Try(t.Context())
@@ -150,13 +150,13 @@ func TestLeaseIsRenewedAfterShortSuspend(t *testing.T) {
 }
 
 // Another goroutine has marked the lease as lost, but has not canceled its contexts yet.
-func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
+func TestBoundContextDoesNotWaitForTheWatchdog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, lease, ctx := setupSuspendableLease(t)
 		client := lease.lock.c
 
 		client.mu.Lock()
-		client.keeper.Drop(&lease.hold.core.Lease)
+		client.watchdog.Untrack(&lease.hold.core.Lease)
 		lease.err = lease.lostError(core.Expired)
 		client.mu.Unlock()
 

@@ -108,7 +108,7 @@ func (c *Client) receive(text string) {
 
 	if message.IsWanted {
 		if wq := c.waitQueues[key]; wq != nil {
-			wq.core.Wanted(owner)
+			wq.core.NoteRemoteWaiter(owner)
 		}
 
 		return
@@ -126,7 +126,7 @@ func (c *Client) receive(text string) {
 	}
 
 	if wq != nil {
-		if action, ours := wq.core.Granted(now, owner, grant); ours {
+		if action, ours := wq.core.HandleHandoff(now, owner, grant); ours {
 			wq.isContended = true // a handoff shows that the lock has had a holder
 			wq.apply(now, action)
 			if sharing.isSharer && grant.Others { // a writer's release serves only the head of the queue
@@ -143,5 +143,5 @@ func (c *Client) receive(text string) {
 
 	// No call is waiting any more, so release the lock in the background. Calls may have used and lost it before this
 	// notification arrived, so treat all of the grant's fencing tokens as used.
-	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.Last)
+	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.LastReservedFence)
 }

@@ -18,7 +18,7 @@ type Lock struct {
 	batchers   *lockBatchers
 	obtain     obtainFunc       // acquires a lease according to the lock's kind and options
 	source     source           // where the lock comes from: the queue on the server, or a ticket of Lease.Pass
-	kind       core.Kind        // the TTL, the margin and the label
+	options    core.HoldOptions // the TTL, the margin and the label
 	ttl        lockproto.Millis // the TTL, encoded for the scripts
 	label      string
 	queueTerms queueTerms // the arguments for joining the wait queue
@@ -64,7 +64,7 @@ func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 // prepareLockTemplate builds the mutex without a name and options that newLock copies.
 func (c *Client) prepareLockTemplate() {
 	l := Lock{c: c, batchers: &c.batchers.mutex, source: queueSource{}, label: c.cfg.Label, replicas: c.cfg.Replicas}
-	l.kind.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
+	l.options.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
 	l.complete()
 	c.lockTemplate = l
 }
@@ -72,14 +72,14 @@ func (c *Client) prepareLockTemplate() {
 // complete sets the fields that follow from the options: the encoded arguments of requests, and obtain.
 func (l *Lock) complete() {
 	if l.source == (queueSource{}) { // a ticket needs the whole TTL, to outlast an outage during Adopt
-		l.kind.Terms = l.kind.Terms.Limited(l.maxHold)
+		l.options.Terms = l.options.Terms.Limited(l.maxHold)
 	}
 
-	terms := l.kind.Terms
-	l.kind.Label = l.label
+	terms := l.options.Terms
+	l.options.Label = l.label
 	// A handoff uses a short margin, which must not replace one that the caller relies on.
-	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.Handoff().Margin < terms.Margin
-	if terms != l.c.lockTemplate.kind.Terms {
+	l.options.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.Handoff().Margin < terms.Margin
+	if terms != l.c.lockTemplate.options.Terms {
 		l.ttl = lockproto.MillisOf(terms.TTL)
 		l.queueTerms.newcomer = lockproto.NewQueueTerms(terms, l.c.cfg.MaxQueue, l.c.channelPrefix())
 		l.queueTerms.formerHolder = lockproto.NewQueueTerms(terms, 0, l.c.channelPrefix())

@@ -19,7 +19,7 @@ func WithTTL(ttl time.Duration) Option {
 	ttl = roundTTL(ttl)
 	return option(func(l *Lock) {
 		l.fail(l.c.cfg.checkTTL(ttl))
-		l.kind.Terms = core.Terms{TTL: ttl, Margin: l.c.cfg.margin(ttl)}
+		l.options.Terms = core.Terms{TTL: ttl, Margin: l.c.cfg.margin(ttl)}
 	})
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
-// This file releases a lock. When allowed, the hold passes directly to the next local waiter. Otherwise the lock is
+// This file releases a lock. When allowed, the hold is handed directly to the next local waiter. Otherwise the lock is
 // released in Redis, and the same request can rejoin the wait queue.
 //
 // If Redis doesn't respond in time, the release becomes a pendingRelease, which an undo retries in the background
@@ -98,7 +98,7 @@ func (l *Lease) beginRelease(ctx context.Context, hooks hookMode) release {
 	switch end := h.core.Lease.End(); {
 	case !isFirst || !l.markReleasedLocked(): // a reentrant call may still use the lock
 		r.isPassed = isFirst && r.err == nil
-	case end != core.NotEnded && end != core.Withdrawn:
+	case end != core.NotEnded && end != core.Untracked:
 		// The lease ends before the key does: free the key for others if it is still there.
 		if end == core.MaxHoldReached { // after WithMaxHold, the key may have most of its TTL left
 			h.startPendingReleaseLocked(ctx, h.core.Unanswered)
@@ -129,7 +129,7 @@ func (r *release) endTurnLocked() {
 	var next *core.Waiter
 	var waitsAgain bool
 	if h.waitQueue != nil && !c.closed {
-		next, waitsAgain = h.waitQueue.core.Done(r.began)
+		next, waitsAgain = h.waitQueue.core.EndTurn(r.began)
 	}
 
 	if next != nil {
@@ -138,7 +138,7 @@ func (r *release) endTurnLocked() {
 		return
 	}
 
-	c.keeper.Drop(&h.core.Lease)
+	c.watchdog.Untrack(&h.core.Lease)
 	if h.waitQueue != nil {
 		h.waitQueue.sent = r.began
 	}
@@ -214,7 +214,7 @@ func (r *release) send(ctx context.Context) error {
 				continue
 			}
 
-			if classifyError(err).Answer == core.Rejected {
+			if classifyError(err).Status == core.Rejected {
 				c.mu.Lock()
 				c.logUnreleasedLocked(l.lock, err)
 				c.mu.Unlock()
@@ -301,12 +301,12 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 	}
 
 	now := c.clock.Now()
-	result := acquireResult{Reply: core.Reply{Answer: core.Late}} // the request didn't rejoin the wait queue
+	result := acquireResult{Reply: core.Reply{Status: core.Late}} // the request didn't rejoin the wait queue
 	switch {
 	case got.err != nil:
 		result = next.readResponse(got)
 		err = got.err
-		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.FailureTimeout() {
+		if result.Status == core.NoAnswer && deadline.Sub(r.began) < c.health.FailureTimeout() {
 			result.err = transport.CutOff(result.err) // the lease ended before Redis could respond, so waiters must not report an outage
 		}
 
@@ -320,7 +320,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		reply, err = lockproto.ReadRelease(got.reply)
 		deleted = reply.IsReleased
 		if err != nil {
-			result.Answer = core.NoAnswer
+			result.Status = core.NoAnswer
 		}
 	}
 
@@ -333,7 +333,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		}
 
 		action := h.waitQueue.core.Released(now, h.core.Owner, next.Request, result.Reply)
-		h.waitQueue.applyAnswer(now, action, next, result)
+		h.waitQueue.applyReply(now, action, next, result)
 	}
 
 	return deleted, err
@@ -367,8 +367,8 @@ func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 	c := l.lock.c
 	key := l.lock.key()
 	until = min(until, c.clock.Now().Add(maxAbandonWait))
-	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
-	c.withdrawals.await(ctx, c.clock, key, until)
+	c.startCleanup([]string{key}, func() { l.lock.source.rollBack(ctx, l) })
+	c.barriers.await(ctx, c.clock, key, until)
 }
 
 // A pendingRelease is an undo for a lock that is known to be held. Try does not mistake it for another holder.
@@ -418,8 +418,8 @@ func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 	defer c.mu.Unlock()
 
 	for _, p := range c.pendingReleases[key] {
-		p.endWithdrawal() // wakes an earlier Try that waits for this release
-		p.endWithdrawal = c.withdrawals.begin(key, now).end
+		p.endBarrier() // wakes an earlier Try that waits for this release
+		p.endBarrier = c.barriers.begin(key, now).end
 		if p.request.task.IsWaiting() {
 			p.schedule(0) // due immediately
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file keeps leases alive. One goroutine of the client, the keeper, wakes when core.Keeper says that something is
-// due, and starts the renewals in batches. A core.Lease is the keeper's record of one held lock, and its terms are the
+// This file keeps leases alive. One goroutine of the client, the watchdog, wakes when core.Watchdog says that something is
+// due, and starts the renewals in batches. A core.LeaseState is the watchdog's record of one held lock, and its terms are the
 // TTL and the margin.
 //
 // The interval of renewals and the margin are set in internal/lock/core/margin_and_intervals.go.
@@ -63,9 +63,9 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 
 	h := l.hold.core
 	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
-	c.keeper.Change(&h.Lease, h.Kind.Terms)
+	c.watchdog.Change(&h.Lease, h.Options.Terms)
 	c.mu.Unlock()
-	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit, directHooks)
+	err := c.renew(ctx, []*core.LeaseState{&h.Lease}, limit, directHooks)
 	if lost := l.Err(); lost != nil {
 		return lost
 	}
@@ -73,27 +73,27 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	return unavailable("extend", l.lock.name, err)
 }
 
-// runKeeper is the keeper's main loop. It expires leases, starts renewals and schedules polls for waiters. It never
+// runWatchdog is the watchdog's main loop. It expires leases, starts renewals and schedules polls for waiters. It never
 // blocks on the network or calls the host's code, so neither can delay the cancellation of a lost lease.
-func (c *Client) runKeeper() {
+func (c *Client) runWatchdog() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 
 	for {
 		c.mu.Lock()
 		now := c.clock.Sync()
-		late := now.Sub(c.keeperWakesAt)
-		renew, ended := c.keeper.Tick(now)
+		late := now.Sub(c.watchdogWakesAt)
+		renew, ended := c.watchdog.Tick(now)
 		if c.closed && !c.shutdown.Renews(now) {
-			renew = nil // the keeper still reports these leases when they expire
+			renew = nil // the watchdog still reports these leases when they expire
 		}
 
-		for due := c.keeper.DueQueue(now); due != nil; due = c.keeper.DueQueue(now) {
+		for due := c.watchdog.DueQueue(now); due != nil; due = c.watchdog.DueQueue(now) {
 			due.Of.(*waitQueue).apply(now, due.Resume())
 		}
 
-		wake := c.keeper.Rest(now)
-		c.keeperWakesAt = wake
+		wake := c.watchdog.PlanSleep(now)
+		c.watchdogWakesAt = wake
 		c.mu.Unlock()
 
 		for _, l := range ended {
@@ -103,7 +103,7 @@ func (c *Client) runKeeper() {
 		c.renewAll(renew)
 		c.noteLateWakeUp(late)
 
-		sleep := time.Hour // nothing is due, and wakeKeeperLocked ends the sleep when that changes
+		sleep := time.Hour // nothing is due, and wakeWatchdogLocked ends the sleep when that changes
 		if wake != core.Never {
 			sleep = c.clock.Until(wake) // the steps above took time
 		}
@@ -111,33 +111,33 @@ func (c *Client) runKeeper() {
 		timer.Reset(sleep)
 		select {
 		case <-timer.C:
-		case <-c.keeperWakeUp:
+		case <-c.watchdogWakeUp:
 		case <-c.tasks.Context().Done():
 			return
 		}
 	}
 }
 
-// wakeKeeperLocked wakes the keeper only if it would otherwise oversleep, so that a briefly held lock doesn't cost a
+// wakeWatchdogLocked wakes the watchdog only if it would otherwise oversleep, so that a briefly held lock doesn't cost a
 // wake-up.
-func (c *Client) wakeKeeperLocked(now core.Instant) {
-	wake := c.keeper.Wake(now)
-	if !c.isKeeperStarted && wake != core.Never {
-		c.isKeeperStarted = c.tasks.Start(c.runKeeper)
+func (c *Client) wakeWatchdogLocked(now core.Instant) {
+	wake := c.watchdog.Wake(now)
+	if !c.isWatchdogStarted && wake != core.Never {
+		c.isWatchdogStarted = c.tasks.Start(c.runWatchdog)
 	}
 
-	if wake >= c.keeperWakesAt {
+	if wake >= c.watchdogWakesAt {
 		return
 	}
 
-	c.keeperWakesAt = min(c.keeperWakesAt, max(wake, now)) // one wake-up is enough; work that comes overdue does not make the keeper late
+	c.watchdogWakesAt = min(c.watchdogWakesAt, max(wake, now)) // one wake-up is enough; work that comes overdue does not make the watchdog late
 	select {
-	case c.keeperWakeUp <- struct{}{}:
+	case c.watchdogWakeUp <- struct{}{}:
 	default:
 	}
 }
 
-// A keeper wake-up is late once it is delayed by lateFrom. Leases tolerate longer delays, but this one indicates CPU
+// A watchdog wake-up is late once it is delayed by lateFrom. Leases tolerate longer delays, but this one indicates CPU
 // starvation.
 const (
 	lateFrom    = 50 * time.Millisecond
@@ -161,20 +161,20 @@ func (c *Client) noteLateWakeUp(by time.Duration) {
 // renewAll sends renewals in batches, each from a goroutine that Close joins. The leases in a batch must use the same
 // script and the same TTL, from which the timeout is derived. Where cross-slot requests aren't allowed, they must also
 // share a hash slot.
-func (c *Client) renewAll(leases []*core.Lease) {
+func (c *Client) renewAll(leases []*core.LeaseState) {
 	type request struct {
 		ttl      time.Duration
 		slot     uint16
 		isSharer bool
 	}
-	requests := make(map[request][]*core.Lease)
+	requests := make(map[request][]*core.LeaseState)
 	c.mu.Lock() // Extend may change the TTL of a lease
 	defer c.mu.Unlock()
 
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: holdOf(l).lock.sharing.isSharer}
-		// An overdue renewal may have failed only because its batch went to the server of another key.
-		if c.layout.NeedsOneSlot() || l.IsOverdue() && c.layout.MayHaveSeveralServers() {
+		// The last renewal may have failed only because its batch went to the server of another key.
+		if c.layout.NeedsOneSlot() || l.LastRenewalFailed() && c.layout.MayHaveSeveralServers() {
 			r.slot = script.Slot(holdOf(l).lock.key())
 		}
 
@@ -190,7 +190,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 
 // startRenewalLocked renews a batch in the background. While the server fails, the batch waits in a retry queue, which limits
 // the requests that are in flight.
-func (c *Client) startRenewalLocked(batch []*core.Lease) {
+func (c *Client) startRenewalLocked(batch []*core.LeaseState) {
 	ctx := c.renewalContextLocked(batch[0])
 	send := func() (hasFailed bool) {
 		_ = c.renew(ctx, batch, core.Never, concurrentHooks) // each lease keeps its error
@@ -208,7 +208,7 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	}
 
 	entry := newRetryEntry(func(core.Instant) func() bool {
-		batch = slices.DeleteFunc(batch, func(l *core.Lease) bool { return l.End() != core.NotEnded })
+		batch = slices.DeleteFunc(batch, func(l *core.LeaseState) bool { return l.End() != core.NotEnded })
 		if len(batch) == 0 {
 			return nil
 		}
@@ -224,13 +224,13 @@ const valuePatience = time.Second
 
 // renewalContextLocked returns the context for a background renewal. It has the holder's values for the Redis client's
 // hooks, but a blocked lookup can't stall the request, which renews other leases too.
-func (c *Client) renewalContextLocked(l *core.Lease) context.Context {
+func (c *Client) renewalContextLocked(l *core.LeaseState) context.Context {
 	return c.tasks.WithValuesOf(hostcall.GuardValues(holdOf(l).backgroundCtx, &c.valueLookups))
 }
 
 // renew renews a batch in one request, with limit as its deadline. An error applies to the whole batch, whose leases
 // remain valid until their current deadlines.
-func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant, hooks hookMode) error {
+func (c *Client) renew(ctx context.Context, batch []*core.LeaseState, limit core.Instant, hooks hookMode) error {
 	r := lockproto.NewRenew(len(batch))
 	asked := make([]core.Terms, len(batch))
 	sent := c.clock.Now()
@@ -239,7 +239,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	c.mu.Lock()
 	for i, l := range batch {
 		h := holdOf(l)
-		asked[i] = l.RenewalTerms(sent, h.current.lock.kind.Terms.Margin, c.cfg.margin)
+		asked[i] = l.RenewalTerms(sent, h.current.lock.options.Terms.Margin, c.cfg.margin)
 		if i == 0 || asked[i] != asked[i-1] {
 			ttl = lockproto.MillisOf(asked[i].TTL)
 		}
@@ -294,8 +294,8 @@ func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockp
 // recordRenewal records a batch's outcomes, which are unknown if omitted. It immediately retries a lease by itself if
 // its key may be on another server: a migrating hash slot spans two nodes, and a sharding proxy routes by the first
 // key.
-func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error, hooks hookMode) {
-	var lost []*core.Lease
+func (c *Client) recordRenewal(batch []*core.LeaseState, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error, hooks hookMode) {
+	var lost []*core.LeaseState
 	isMoving := len(batch) > 1 && script.IsSlotMoving(err)
 	now := c.clock.Now()
 	c.mu.Lock()
@@ -313,12 +313,12 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 			continue
 		}
 
-		if end := c.keeper.Renewal(l, asked[i], sent, now, outcome); end != core.NotEnded && end != core.Withdrawn {
+		if end := c.watchdog.Renewal(l, asked[i], sent, now, outcome); end != core.NotEnded && end != core.Untracked {
 			lost = append(lost, l)
 		}
 	}
 
-	c.wakeKeeperLocked(now)
+	c.wakeWatchdogLocked(now)
 	c.mu.Unlock()
 	for _, l := range lost {
 		holdOf(l).loseAtRenewal(l.End(), now, hooks)
@@ -340,7 +340,7 @@ func (h *hold) loseAtRenewal(end core.End, now core.Instant, hooks hookMode) {
 }
 
 // renewAlone renews one lease of a batch. wasMissing means that the server of the batch did not have its lock.
-func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool) {
+func (c *Client) renewAlone(ctx context.Context, l *core.LeaseState, wasMissing bool) {
 	isKept := func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -351,7 +351,7 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 		return
 	}
 
-	if err := c.renew(ctx, []*core.Lease{l}, core.Never, concurrentHooks); err != nil {
+	if err := c.renew(ctx, []*core.LeaseState{l}, core.Never, concurrentHooks); err != nil {
 		return
 	}
 

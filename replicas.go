@@ -158,7 +158,7 @@ func (l *Lock) endsWait(err error) bool {
 	}
 
 	r := classifyError(err)
-	return r.Answer == core.Rejected || r.Panicked || errors.Is(err, replication.ErrSentinelRefuses)
+	return r.Status == core.Rejected || r.Panicked || errors.Is(err, replication.ErrSentinelRefuses)
 }
 
 var errGrantGone = errors.New("the grant was lost before the replicas had it")

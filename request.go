@@ -54,7 +54,7 @@ func (r *acquireRequest) send(ctx context.Context, mode waitMode) response {
 	ttl := l.ttl
 	queue := l.queueTerms.newcomer
 	// The lock caches its usual arguments. Encode any others here, with 0 for an unlimited queue length.
-	if terms := r.Kind.Terms; r.isSuccessor || terms != l.kind.Terms {
+	if terms := r.Options.Terms; r.isSuccessor || terms != l.options.Terms {
 		ttl = lockproto.MillisOf(terms.TTL)
 		queue = lockproto.NewQueueTerms(terms, 0, l.c.channelPrefix())
 	}
@@ -88,7 +88,7 @@ func (r *acquireRequest) readResponse(got response) acquireResult {
 
 	reply, err := lockproto.ReadAcquire(got.reply, &r.lock.keys)
 	if err != nil {
-		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: err}
+		return acquireResult{Reply: core.Reply{Status: core.Rejected}, err: err}
 	}
 
 	return r.resultOf(&reply)
@@ -101,7 +101,7 @@ func (r *acquireRequest) resultOf(reply *lockproto.AcquireReply) acquireResult {
 	case lockproto.Granted:
 		return r.resultOfGrant(reply)
 	case lockproto.Late:
-		return acquireResult{Reply: core.Reply{Answer: core.Late}, err: errLate}
+		return acquireResult{Reply: core.Reply{Status: core.Late}, err: errLate}
 	default:
 		return r.resultOfRefusal(reply)
 	}
@@ -115,14 +115,14 @@ var (
 func (r *acquireRequest) resultOfGrant(reply *lockproto.AcquireReply) acquireResult {
 	r.lock.warnOfOtherSlots(reply.OtherSlots)
 	if reply.Fence <= 0 {
-		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: errors.New("the server granted the lock without a fence")}
+		return acquireResult{Reply: core.Reply{Status: core.Rejected}, err: errors.New("the server granted the lock without a fence")}
 	}
 
 	grant := core.Grant{
-		Fence: uint64(reply.Fence), Last: reply.LastFence, Server: reply.ServerTime,
+		Fence: uint64(reply.Fence), LastReservedFence: reply.LastFence, Server: reply.ServerTime,
 		Slot: reply.Slot, Others: reply.OthersWait, IsSubscribed: r.isSubscribed,
 	}
-	return acquireResult{Reply: core.Reply{Answer: core.Granted, Grant: grant}, err: errLateGrant} // the error counts only if core refuses the grant
+	return acquireResult{Reply: core.Reply{Status: core.Granted, Grant: grant}, err: errLateGrant} // the error counts only if core refuses the grant
 }
 
 func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireResult {
@@ -132,12 +132,12 @@ func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireR
 	}
 	r.lock.warnOfOtherSlots(held.Holder.Slots)
 	if reply.Outcome == lockproto.Full {
-		held.Err = queueFull(reply.Before)
-		return acquireResult{Reply: core.Reply{Answer: core.Rejected, NoEffect: true}, held: held}
+		held.Err = queueFull(reply.WaitersAhead)
+		return acquireResult{Reply: core.Reply{Status: core.Rejected, NoEffect: true}, held: held}
 	}
 
 	return acquireResult{held: held, Reply: core.Reply{
-		Answer: core.Held, Left: reply.Left, Server: reply.ServerTime, Before: reply.Before,
+		Status: core.Held, Left: reply.Left, Server: reply.ServerTime, WaitersAhead: reply.WaitersAhead,
 		Fence: uint64(held.Holder.Fence), IsUnsubscribed: !r.isSubscribed,
 	}}
 }
@@ -145,25 +145,25 @@ func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireR
 // classifyError returns what the error of an acquire request means for the lock.
 func classifyError(err error) core.Reply {
 	if _, isLost := err.(*LostError); isLost { // the ticket passed to Adopt no longer holds the lock
-		return core.Reply{Answer: core.Rejected, NoEffect: true}
+		return core.Reply{Status: core.Rejected, NoEffect: true}
 	}
 
 	var reply *ReplyError
 	switch hasPanicked := errors.As(err, new(*script.PanicError)); {
 	case errors.Is(err, script.ErrClientClosed):
-		return core.Reply{Answer: core.Rejected, NoEffect: breaker.IsUnsent(err)}
+		return core.Reply{Status: core.Rejected, NoEffect: breaker.IsUnsent(err)}
 	case breaker.IsUnsent(err):
-		return core.Reply{Answer: core.Unsent, NoEffect: true, Panicked: hasPanicked, Stale: script.Closed(err)}
+		return core.Reply{Status: core.Unsent, NoEffect: true, Panicked: hasPanicked, StaleConn: script.Closed(err)}
 	case !errors.As(err, &reply):
-		return core.Reply{Answer: core.NoAnswer, Panicked: hasPanicked, Stale: script.Closed(err)}
+		return core.Reply{Status: core.NoAnswer, Panicked: hasPanicked, StaleConn: script.Closed(err)}
 	}
 
-	answer := core.Rejected
+	status := core.Rejected
 	if script.Classify(reply.Code, reply.Message) == script.Transient {
-		answer = core.Trouble
+		status = core.TransientError
 	}
 
-	return core.Reply{Answer: answer, NoEffect: script.NoEffect(reply.Code, reply.Message), Stale: script.IsReadOnly(reply.Message)}
+	return core.Reply{Status: status, NoEffect: script.NoEffect(reply.Code, reply.Message), StaleConn: script.IsReadOnly(reply.Message)}
 }
 
 // longSilence is how long a request must go unanswered before Redis is considered unresponsive. Anything shorter may
@@ -199,8 +199,8 @@ type source interface {
 	// undoAcquire releases, in the background, anything that an owner's requests have acquired or may still acquire.
 	undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered)
 
-	// giveBack releases a lease that was never returned to a caller. If that fails, the lock expires with its TTL.
-	giveBack(ctx context.Context, lease *Lease)
+	// rollBack releases a lease that was never returned to a caller. If that fails, the lock expires with its TTL.
+	rollBack(ctx context.Context, lease *Lease)
 }
 
 // queueSource is the default source: the lock is either free or handed off through the wait queue. See also ticketSource.
@@ -223,7 +223,7 @@ func (queueSource) undoAcquire(ctx context.Context, l *Lock, owner string, unans
 	}
 }
 
-func (queueSource) giveBack(ctx context.Context, lease *Lease) { _ = lease.Release(ctx) }
+func (queueSource) rollBack(ctx context.Context, lease *Lease) { _ = lease.Release(ctx) }
 
 // An asyncRequest is an acquire request that runs in a goroutine, so that its caller can send another concurrently.
 type asyncRequest struct {

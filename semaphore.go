@@ -118,7 +118,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 	if n := q.calls.Len(); n >= c.cfg.MaxQueue {
 		defer c.mu.Unlock()
 
-		return nil, queueFullError(l.name, q.lastAnswer(now).held, n)
+		return nil, queueFullError(l.name, q.lastObservation(now).held, n)
 	}
 
 	a := &queuedCall{call: l.newCall(ctx, mode), joinedAt: now}
@@ -140,7 +140,7 @@ type sharerQueue struct {
 	entries      map[*call]*list.Element
 	positions    []*sharerPosition // the first is for the first call, and so on
 	maxPositions int
-	former       answer // the last holder seen by a removed position, for error messages
+	former       observation // the last holder seen by a removed position, for error messages
 }
 
 // maxPositions limits a process's queue positions per lock, because each one polls Redis.
@@ -185,7 +185,7 @@ func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
 // addPosition creates a queue position for a call. The caller must send its first request.
 func (q *sharerQueue) addPosition(a *call, now core.Instant) *sharerPosition {
 	p := &sharerPosition{queue: q, call: a}
-	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
+	p.waiter = &core.Waiter{Call: p, Options: a.lock.options}
 	p.waitQueue.open(a.lock, a.lock.newOwner(), p.nextOwner)
 	p.waitQueue.core.Join(now, p.waiter)
 	q.positions = append(q.positions, p)
@@ -267,7 +267,7 @@ func (q *sharerQueue) nextCall(p *sharerPosition) *call {
 		a := &e.Value.(*queuedCall).call
 		// A call's ready channel is nil until it starts waiting, after its first request.
 		isWaiting := !a.hasGivenUp() && (a.ready != nil || a == p.call)
-		if isWaiting && a.lock.kind == p.waiter.Kind {
+		if isWaiting && a.lock.options == p.waiter.Options {
 			return a
 		}
 
@@ -287,10 +287,10 @@ func (q *sharerQueue) removePosition(p *sharerPosition) {
 	q.positions = slices.DeleteFunc(q.positions, func(other *sharerPosition) bool { return other == p })
 }
 
-func (q *sharerQueue) lastAnswer(now core.Instant) answer {
-	var last answer
+func (q *sharerQueue) lastObservation(now core.Instant) observation {
+	var last observation
 	for _, p := range q.positions {
-		last = last.newer(p.waitQueue.lastAnswer(now))
+		last = last.newer(p.waitQueue.lastObservation(now))
 	}
 
 	return last.newer(q.former)
@@ -299,12 +299,12 @@ func (q *sharerQueue) lastAnswer(now core.Instant) answer {
 // assign assigns the position to a call. If the call's TTL or label differs, the queue sends a new request.
 func (p *sharerPosition) assign(a *call, now core.Instant) {
 	p.call = a
-	if a.lock.kind == p.waiter.Kind {
+	if a.lock.options == p.waiter.Options {
 		return
 	}
 
 	former := p.waiter
-	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
+	p.waiter = &core.Waiter{Call: p, Options: a.lock.options}
 	p.waitQueue.core.Join(now, p.waiter) // before the former one leaves, because an empty queue would give up its position
 	action, _ := p.waitQueue.core.Leave(former)
 	p.waitQueue.apply(now, action)
@@ -336,7 +336,7 @@ func (p *sharerPosition) accept(h *hold, now core.Instant, wasContended bool) {
 	a := q.nextCall(p)
 	a.accept(h, now, wasContended || q.former.held != nil)
 	if q.calls.Len() > 1 { // the other calls can name this one as the holder
-		q.former = answer{held: a.lease.heldErrorLocked(now), at: now}
+		q.former = observation{held: a.lease.heldErrorLocked(now), at: now}
 	}
 
 	q.removePosition(p)

@@ -23,7 +23,7 @@ import (
 // and returns it in a ticket. Adopt transfers the lock from that owner.
 //
 // If either fails halfway, an undo cleans up in the background: it releases the lock after Pass, and restores the
-// ticket after Adopt. A withdrawal makes the client's later calls wait for that undo.
+// ticket after Adopt. A cleanup barrier makes the client's later calls wait for that undo.
 
 // Pass ends the lease without releasing the lock, so that another process can finish the work. It returns a ticket
 // for [Client.Adopt], a single line of ASCII that you can send with a job. A lease shared by [Reentrant] calls can't
@@ -199,7 +199,7 @@ func (l *Lease) detachHold(reason error) error {
 	defer c.mu.Unlock()
 
 	l.released = true
-	c.keeper.Drop(&h.core.Lease)
+	c.watchdog.Untrack(&h.core.Lease)
 	if h.waitQueue != nil {
 		h.waitQueue.dropHold(now, h)
 	}
@@ -235,7 +235,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		// A transfer has the same reply as an acquire.
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
 		result := r.readResponse(response{reply, err})
-		switch result.Answer {
+		switch result.Status {
 		case core.NoAnswer:
 			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter}
 		case core.Granted:
@@ -243,7 +243,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		}
 
 		again := c.clock.Now().Add(backoff.Delay(failures))
-		givesUp := l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until
+		givesUp := l.lock.endsWait(result.err) || result.Status == core.Rejected || again >= until
 		if givesUp || c.clock.SleepUntil(ctx, again) != nil {
 			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // even if ctx is done, because the lease has ended
 		}
@@ -357,21 +357,21 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	c := locks[0].c
 	firstKey := locks[0].key()
 	now := c.clock.Now()
-	until := min(now.Add(maxWithdrawal), max(now.Add(maxAbandonWait), c.clock.DeadlineOf(ctx)))
+	until := min(now.Add(maxBarrierWait), max(now.Add(maxAbandonWait), c.clock.DeadlineOf(ctx)))
 	ctx = context.WithoutCancel(ctx)
 	if len(adopted) > 0 {
-		c.startWithdrawal([]string{firstKey}, func() {
+		c.startCleanup([]string{firstKey}, func() {
 			if len(adopted) < len(locks) { // the failed lock is restored separately
-				c.withdrawals.await(ctx, c.clock, locks[len(adopted)].key(), core.Never)
+				c.barriers.await(ctx, c.clock, locks[len(adopted)].key(), core.Never)
 			}
 
 			for _, part := range slices.Backward(adopted) {
-				part.lock.source.giveBack(ctx, part)
+				part.lock.source.rollBack(ctx, part)
 			}
 		})
 	}
 
-	c.withdrawals.await(ctx, c.clock, firstKey, until)
+	c.barriers.await(ctx, c.clock, firstKey, until)
 }
 
 // A ticketSource is the source of a lock that is adopted: the owner to which Pass has given it.
@@ -395,11 +395,11 @@ func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, un
 	s.startRestore(ctx, l, owner, unanswered)
 }
 
-func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
+func (s ticketSource) rollBack(ctx context.Context, lease *Lease) {
 	_ = lease.detachHold(errReleased) // a lost lease may still have its key
 	h := lease.hold
 	restored := s.startRestore(ctx, lease.lock, h.core.Owner, h.core.Unanswered)
-	_ = backoff.Sleep(context.WithoutCancel(ctx), maxWithdrawal, restored) // the undo continues by itself
+	_ = backoff.Sleep(context.WithoutCancel(ctx), maxBarrierWait, restored) // the undo continues by itself
 }
 
 // startRestore starts an undo that returns an owner's hold to the ticket. The returned channel is closed on success or
@@ -419,5 +419,5 @@ func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, u
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	return c.withdrawLocked(u)
+	return c.startUndoWithBarrierLocked(u)
 }

@@ -21,7 +21,7 @@ import (
 // token, and a canceled call leaves a queue position behind.
 //
 //   - An undo releases both in the background, rate-limited by a retry queue (retry_queue.go).
-//   - A withdrawal makes a later Try on this client wait for an undo.
+//   - A cleanup barrier makes a later Try on this client wait for an undo.
 
 // An undo releases the lock or queue position that an owner has, or may still get. core.Undo decides when to retry, and the
 // server's retry queue sends the requests. The client's mutex guards it.
@@ -41,8 +41,8 @@ type undo struct {
 	isAnswered bool          // the last request succeeded, so the owner held nothing at that time
 	lastErr    error         // why the last request failed, or nil
 
-	atEnd         func()
-	endWithdrawal func() // unblocks a Try that is waiting for this undo
+	atEnd      func()
+	endBarrier func() // unblocks a Try that is waiting for this undo
 }
 
 // maxUndos limits a client's pending undos. Beyond it, locks are left to expire. The limit doesn't apply during Close,
@@ -60,9 +60,9 @@ type undos struct {
 // newUndo returns an undo that sends releases. It uses only the values of ctx. used is the last fencing token that the owner has
 // used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) *undo {
-	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func() {}, endWithdrawal: func() {}}
+	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func() {}, endBarrier: func() {}}
 	u.backgroundCtx = *l.c.tasks.WithValuesOf(ctx)
-	u.ttl = l.kind.Terms.TTL
+	u.ttl = l.options.Terms.TTL
 	u.send = u.sendRelease
 	u.request = newRetryEntry(u.prepare)
 	return u
@@ -79,7 +79,7 @@ func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswer
 func (c *Client) startUndoLocked(u *undo) {
 	now := c.clock.Now()
 	if len(c.undos.running) >= maxUndos && !c.closed {
-		u.endWithdrawal()
+		u.endBarrier()
 		u.atEnd()
 		c.countDroppedUndoLocked(now)
 		return
@@ -105,7 +105,7 @@ func (c *Client) countDroppedUndoLocked(now core.Instant) {
 
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
 func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r core.Reply) {
-	if r.Answer == core.NoAnswer { // the request may still run, as its undo assumes
+	if r.Status == core.NoAnswer { // the request may still run, as its undo assumes
 		return
 	}
 
@@ -114,16 +114,16 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 	switch {
 	case u != nil: // the undo need not wait for this request any more
 		u.machine.Answered()
-		if r.Answer == core.Granted {
+		if r.Status == core.Granted {
 			u.machine.Granted()
 		}
 
 		if u.request.task.IsWaiting() {
 			u.schedule(c.clock.Now())
 		}
-	case (r.Answer == core.Granted || r.Answer == core.Held) && !c.isReleasing(id):
+	case (r.Status == core.Granted || r.Status == core.Held) && !c.isReleasing(id):
 		// The undo ran first, so the owner may since have acquired the lock or a queue position.
-		c.undoLocked(ctx, l, owner, core.Unanswered{}, r.Grant.Last)
+		c.undoLocked(ctx, l, owner, core.Unanswered{}, r.Grant.LastReservedFence)
 	}
 }
 
@@ -161,7 +161,7 @@ func (u *undo) prepare(now core.Instant) func() bool {
 	return func() bool {
 		reply, err := u.send(ctx, deadline)
 		u.handleResponse(now, reply, err)
-		return err != nil && classifyError(err).Answer.IsFailure()
+		return err != nil && classifyError(err).Status.IsFailure()
 	}
 }
 
@@ -181,7 +181,7 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 
 	var step core.ReleaseStep
 	if err != nil {
-		u.endWithdrawal() // a Try has to find out by itself whether Redis works
+		u.endBarrier() // a Try has to find out by itself whether Redis works
 	}
 
 	switch {
@@ -189,7 +189,7 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 		step = u.machine.Done(now, reply.IsReleased, reply.ServerTime)
 	case errors.Is(err, script.ErrClientClosed):
 		step.Do = core.GiveUp
-	case classifyError(err).Answer == core.Rejected:
+	case classifyError(err).Status == core.Rejected:
 		step = u.machine.Refused(now)
 	default:
 		step = u.machine.Failed(now)
@@ -206,7 +206,7 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 func (u *undo) end() {
 	u.logIfUnreleased()
 	u.atEnd()
-	u.endWithdrawal()
+	u.endBarrier()
 	all := &u.lock.c.undos
 	delete(all.running, u)
 	if all.awaitingAnswer[u.id()] == u {
@@ -242,97 +242,97 @@ func (u *undo) sendRelease(ctx context.Context, deadline core.Instant) (lockprot
 	return reply, err
 }
 
-// A withdrawal marks an undo that a later Try on this client waits for. Otherwise, a queue position or late grant left by
+// A cleanupBarrier makes a later Try on this client wait for an undo. Otherwise, a queue position or late grant left by
 // an earlier call could make that Try fail.
-type withdrawal struct {
+type cleanupBarrier struct {
 	until core.Instant
 	ended chan struct{}
 	end   func() // called on success or failure; idempotent
 }
 
-// maxWithdrawal limits how long a withdrawal can block a Try, measured from the withdrawal's start.
-const maxWithdrawal = 500 * time.Millisecond
+// maxBarrierWait limits how long a barrier can block a Try, measured from the barrier's start.
+const maxBarrierWait = 500 * time.Millisecond
 
-// withdrawals tracks a client's active withdrawals by Redis key. The zero value is ready to use, and is safe for
+// cleanupBarriers tracks a client's active barriers by Redis key. The zero value is ready to use, and is safe for
 // concurrent use.
-type withdrawals struct {
+type cleanupBarriers struct {
 	count atomic.Int32 // lets Try skip the mutex if there are none
 
 	mu    sync.Mutex
-	byKey map[string][]*withdrawal
+	byKey map[string][]*cleanupBarrier
 }
 
-// begin records a withdrawal from a lock.
-func (ws *withdrawals) begin(key string, now core.Instant) *withdrawal {
-	w := &withdrawal{until: now.Add(maxWithdrawal), ended: make(chan struct{})}
-	w.end = sync.OnceFunc(func() { ws.remove(key, w) })
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
+// begin adds a barrier for a lock.
+func (bs *cleanupBarriers) begin(key string, now core.Instant) *cleanupBarrier {
+	b := &cleanupBarrier{until: now.Add(maxBarrierWait), ended: make(chan struct{})}
+	b.end = sync.OnceFunc(func() { bs.remove(key, b) })
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
 
-	if ws.byKey == nil {
-		ws.byKey = make(map[string][]*withdrawal)
+	if bs.byKey == nil {
+		bs.byKey = make(map[string][]*cleanupBarrier)
 	}
 
-	ws.byKey[key] = append(ws.byKey[key], w)
-	ws.count.Add(1)
-	return w
+	bs.byKey[key] = append(bs.byKey[key], b)
+	bs.count.Add(1)
+	return b
 }
 
-func (ws *withdrawals) remove(key string, w *withdrawal) {
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
+func (bs *cleanupBarriers) remove(key string, b *cleanupBarrier) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
 
-	close(w.ended)
-	ws.count.Add(-1)
-	ws.byKey[key] = slices.DeleteFunc(ws.byKey[key], func(other *withdrawal) bool { return other == w })
-	if len(ws.byKey[key]) == 0 {
-		delete(ws.byKey, key)
+	close(b.ended)
+	bs.count.Add(-1)
+	bs.byKey[key] = slices.DeleteFunc(bs.byKey[key], func(other *cleanupBarrier) bool { return other == b })
+	if len(bs.byKey[key]) == 0 {
+		delete(bs.byKey, key)
 	}
 }
 
-// await waits for the withdrawals from a lock that have begun by now, but not beyond until. It reports whether there
+// await waits for the current barriers of a lock, but not beyond until. It reports whether there
 // were any.
-func (ws *withdrawals) await(ctx context.Context, clk *clock.Clock, key string, until core.Instant) bool {
-	if ws.count.Load() == 0 {
+func (bs *cleanupBarriers) await(ctx context.Context, clk *clock.Clock, key string, until core.Instant) bool {
+	if bs.count.Load() == 0 {
 		return false
 	}
 
-	ws.mu.Lock()
-	begun := slices.Clone(ws.byKey[key])
-	ws.mu.Unlock()
-	for _, w := range begun {
-		_ = backoff.Sleep(ctx, clk.Until(min(until, w.until)), w.ended) // the caller checks ctx
+	bs.mu.Lock()
+	begun := slices.Clone(bs.byKey[key])
+	bs.mu.Unlock()
+	for _, b := range begun {
+		_ = backoff.Sleep(ctx, clk.Until(min(until, b.until)), b.ended) // the caller checks ctx
 	}
 
 	return len(begun) > 0
 }
 
-// withdrawLocked starts an undo that a later Try of this client waits for. It returns a channel that is closed when the
-// undo has succeeded, or has failed for the first time. c.mu must be held.
-func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
-	w := c.withdrawals.begin(u.lock.key(), c.clock.Now())
-	u.endWithdrawal = w.end
+// startUndoWithBarrierLocked starts an undo that a later Try of this client waits for. It returns a channel that is
+// closed when the undo has succeeded, or has failed for the first time. c.mu must be held.
+func (c *Client) startUndoWithBarrierLocked(u *undo) <-chan struct{} {
+	b := c.barriers.begin(u.lock.key(), c.clock.Now())
+	u.endBarrier = b.end
 	c.startUndoLocked(u)
-	return w.ended
+	return b.ended
 }
 
-// startWithdrawal runs giveBack in the background, as a withdrawal from the locks with these keys.
-func (c *Client) startWithdrawal(keys []string, giveBack func()) {
+// startCleanup runs cleanUp in the background, behind a cleanup barrier for each of these Redis keys.
+func (c *Client) startCleanup(keys []string, cleanUp func()) {
 	now := c.clock.Now()
-	begun := make([]*withdrawal, len(keys))
+	begun := make([]*cleanupBarrier, len(keys))
 	for i, key := range keys {
-		begun[i] = c.withdrawals.begin(key, now)
+		begun[i] = c.barriers.begin(key, now)
 	}
 
 	end := func() {
-		for _, w := range begun {
-			w.end()
+		for _, b := range begun {
+			b.end()
 		}
 	}
 	isStarted := c.tasks.StartAwaited(func() {
 		defer end()
 
-		giveBack()
+		cleanUp()
 	})
 	if !isStarted { // Close has timed out, so the locks are left to expire
 		end()

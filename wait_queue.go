@@ -32,20 +32,20 @@ type waitQueue struct {
 	isContended bool         // the lock has been held since the queue was opened, even if no reply named the holder
 	heldUntil   core.Instant // when the last hold of the process has ended, unless an outage has ended it
 
-	last answer       // the last response from Redis
+	last observation  // the last response from Redis
 	sent core.Instant // when the last request was sent
 }
 
-// An answer is the last known state of a lock that this process is waiting for.
-type answer struct {
+// An observation is the last known state of a lock that this process is waiting for.
+type observation struct {
 	held *HeldError // the holder
 	err  error      // why the request failed
 	at   core.Instant
 }
 
-// newer returns the later of two answers. If both have the same time, it prefers one without an error.
-func (a answer) newer(b answer) answer {
-	isEmpty := func(x answer) bool { return x.held == nil && x.err == nil }
+// newer returns the later of two observations. If both have the same time, it prefers one without an error.
+func (a observation) newer(b observation) observation {
+	isEmpty := func(x observation) bool { return x.held == nil && x.err == nil }
 	prefersB := b.at > a.at || b.at == a.at && a.err != nil
 	if isEmpty(a) || !isEmpty(b) && prefersB {
 		return b
@@ -92,7 +92,7 @@ func (wq *waitQueue) nextRequest(now core.Instant, sender core.Sender, until cor
 	wq.backgroundCtx = &first.backgroundCtx
 	r := acquireRequest{Request: wq.core.Request(now, sender), lock: first.lock, isSubscribed: c.listener.isSubscribed}
 	if sender == core.SentInBackground {
-		r.Deadline = c.health.StretchDeadline(now, r.Deadline, r.Kind.Terms.Until(now))
+		r.Deadline = c.health.StretchDeadline(now, r.Deadline, r.Options.Terms.Until(now))
 	}
 
 	r.Deadline = min(r.Deadline, until)
@@ -107,7 +107,7 @@ func (wq *waitQueue) nextRequest(now core.Instant, sender core.Sender, until cor
 func (wq *waitQueue) ask(now core.Instant) {
 	c := wq.lock.c
 	key := wq.lock.key()
-	if !wq.core.HasTrouble() && c.health.Failure(key) == nil {
+	if !wq.core.LastRequestFailed() && c.health.Failure(key) == nil {
 		r := wq.nextRequest(now, core.SentInBackground, core.Never)
 		ctx := wq.backgroundCtx
 		c.tasks.StartAwaited(func() { wq.sendRequest(ctx, &r) }) // Close must release what the request acquires
@@ -138,7 +138,7 @@ func (wq *waitQueue) sendRequest(ctx context.Context, r *acquireRequest) (hasFai
 	defer c.mu.Unlock()
 
 	wq.handleResult(now, r, result)
-	return result.Answer.IsFailure()
+	return result.Status.IsFailure()
 }
 
 // handleResult passes the result of a request to core.WaitQueue.
@@ -149,23 +149,23 @@ func (wq *waitQueue) handleResult(now core.Instant, r *acquireRequest, result ac
 		return
 	}
 
-	wq.applyAnswer(now, action, r, result)
-	hasJustQueued := r.Since == 0 && result.Answer == core.Held
+	wq.applyReply(now, action, r, result)
+	hasJustQueued := r.Since == 0 && result.Status == core.Held
 	if first := wq.core.First(); hasJustQueued && first != nil {
 		first.Call.(queueWaiter).noteQueued(now)
 	}
 }
 
-// applyAnswer executes the action that follows a reply. It saves the reply for the errors of calls that time out.
-func (wq *waitQueue) applyAnswer(now core.Instant, action core.Action, r *acquireRequest, result acquireResult) {
+// applyReply executes the action that follows a reply. It saves the reply for the errors of calls that time out.
+func (wq *waitQueue) applyReply(now core.Instant, action core.Action, r *acquireRequest, result acquireResult) {
 	h := wq.core.Hold()
 	isOutdated := h != nil && h.Owner == r.Owner // the owner has since acquired the lock
 	if !isOutdated {
 		switch {
-		case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // another request may follow to adjust the TTL
+		case result.Status == core.Granted && now < r.Options.Terms.Until(r.Sent): // another request may follow to adjust the TTL
 			wq.last.err = nil
 		case result.held != nil, result.err != nil && !transport.IsCutOff(result.err): // a request that was cut off says nothing about Redis
-			wq.last = answer{result.held, result.err, now}
+			wq.last = observation{result.held, result.err, now}
 		}
 	}
 
@@ -175,7 +175,7 @@ func (wq *waitQueue) applyAnswer(now core.Instant, action core.Action, r *acquir
 	}
 
 	switch {
-	case !result.Answer.IsFailure():
+	case !result.Status.IsFailure():
 		wq.lock.c.listen()
 	case wq.last.err != nil && wq.retry != nil: // a first request may only have been too short for a slow link
 		wq.lock.c.warnOfOutageLocked(now, wq.last.err)
@@ -229,16 +229,16 @@ func (wq *waitQueue) apply(now core.Instant, action core.Action) {
 
 	if action.Drop {
 		u := newUndo(wq.backgroundCtx, wq.lock, action.Position.Owner, action.Position.Unanswered, 0)
-		c.withdrawLocked(u)
+		c.startUndoWithBarrierLocked(u)
 		u.machine.Withdraws(action.Position)
 	}
 
-	c.keeper.Watch(&wq.core) // the keeper, a goroutine of the client, resumes the queue when it is due
+	c.watchdog.Watch(&wq.core) // the watchdog, a goroutine of the client, resumes the queue when it is due
 	if wq.core.IsEmpty() && c.waitQueues[wq.id] == wq {
 		delete(c.waitQueues, wq.id)
 	}
 
-	c.wakeKeeperLocked(now)
+	c.wakeWatchdogLocked(now)
 }
 
 // askAsSuccessor handles a grant that the next call can't use, for example because it has the TTL of a canceled call. It
@@ -249,7 +249,7 @@ func (wq *waitQueue) askAsSuccessor(now core.Instant, former core.QueuePosition)
 	r := wq.nextRequest(now, core.SentInBackground, core.Never)
 	r.isSuccessor = true
 	u := newUndo(wq.backgroundCtx, wq.lock, former.Owner, former.Unanswered, 0)
-	u.endWithdrawal = c.withdrawals.begin(wq.lock.key(), now).end
+	u.endBarrier = c.barriers.begin(wq.lock.key(), now).end
 	c.tasks.StartAwaited(func() {
 		wq.sendRequest(&u.backgroundCtx, &r)
 		c.mu.Lock()
@@ -262,7 +262,7 @@ func (wq *waitQueue) askAsSuccessor(now core.Instant, former core.QueuePosition)
 // serve assigns a newly granted hold to a waiter.
 func (wq *waitQueue) serve(now core.Instant, w *core.Waiter) {
 	wasContended := wq.last.held != nil || wq.isContended
-	wq.last = answer{}
+	wq.last = observation{}
 	wq.isContended = true // later calls wait behind this one
 	waiter := w.Call.(queueWaiter)
 	h := wq.firstHold
@@ -309,22 +309,22 @@ func (wq *waitQueue) holder(now core.Instant) *HeldError {
 	return h.Lease.Holder.(*hold).current.heldErrorLocked(now)
 }
 
-// lastAnswer returns the lock's holder and the last Redis error, if known.
-func (wq *waitQueue) lastAnswer(now core.Instant) answer {
+// lastObservation returns the lock's holder and the last Redis error, if known.
+func (wq *waitQueue) lastObservation(now core.Instant) observation {
 	c := wq.lock.c
 	silence := now.Sub(wq.sent)
 	failure := c.health.Failure(wq.lock.key())
 	hasRequestInFlight := wq.core.IsAsking() || wq.core.IsReleasing()
 	if hasRequestInFlight {
 		if failure != nil {
-			return answer{wq.holder(now), failure, now}
+			return observation{wq.holder(now), failure, now}
 		}
 
 		awaitsRetry := wq.retry != nil && wq.retry.task.IsWaiting() && wq.last.err != nil // which does not count as silence
 		if !awaitsRetry && silence >= max(longSilence, c.health.FailureTimeout()) {
-			return answer{wq.holder(now), fmt.Errorf("no answer for %s", silence), now}
+			return observation{wq.holder(now), fmt.Errorf("no answer for %s", silence), now}
 		}
 	}
 
-	return answer{wq.holder(now), wq.last.err, wq.last.at}
+	return observation{wq.holder(now), wq.last.err, wq.last.at}
 }

@@ -5,7 +5,7 @@
 //
 // The machines are:
 //
-//   - [Keeper]: when each [Lease] of a client is renewed, when its validity ends, and
+//   - [Watchdog]: when each [LeaseState] of a client is renewed, when its validity ends, and
 //     when each wait queue polls;
 //   - [WaitQueue]: the calls of this process that wait for a key, in arrival order, sharing one position in
 //     the wait queue in Redis. With its [Hold], it decides which call has the next turn

@@ -15,15 +15,15 @@ const ms = time.Millisecond
 // Most tests use terms. A grant is valid for 900 ms, its renewal is due after 333 ms, and a waiter polls every 300 ms.
 var (
 	terms = core.Terms{TTL: 999 * ms, Margin: 99 * ms}
-	kind  = core.Kind{Terms: terms}
+	opts  = core.HoldOptions{Terms: terms}
 )
 
 const validity, renewInterval, pollInterval = 900, 333, 300 // of terms, in milliseconds
 
 // With longTerms, a handoff is shorter than the TTL: it lasts 4 s, and is valid for 3 s.
 var (
-	longTerms = core.Terms{TTL: 10 * time.Second, Margin: time.Second}
-	longKind  = core.Kind{Terms: longTerms}
+	longTerms   = core.Terms{TTL: 10 * time.Second, Margin: time.Second}
+	longOptions = core.HoldOptions{Terms: longTerms}
 )
 
 // at returns the instant that many milliseconds after the origin of the client's clock.
@@ -52,34 +52,34 @@ var (
 
 	noRejoin = core.Request{} // for a release that doesn't rejoin the wait queue
 
-	noReply               = core.Reply{Answer: core.NoAnswer}
-	lateReply             = core.Reply{Answer: core.Late}
-	transientError        = core.Reply{Answer: core.Trouble}
-	errorWithoutEffect    = core.Reply{Answer: core.Trouble, NoEffect: true}
-	rejected              = core.Reply{Answer: core.Rejected}
-	rejectedWithoutEffect = core.Reply{Answer: core.Rejected, NoEffect: true}
+	noReply               = core.Reply{Status: core.NoAnswer}
+	lateReply             = core.Reply{Status: core.Late}
+	transientError        = core.Reply{Status: core.TransientError}
+	errorWithoutEffect    = core.Reply{Status: core.TransientError, NoEffect: true}
+	rejected              = core.Reply{Status: core.Rejected}
+	rejectedWithoutEffect = core.Reply{Status: core.Rejected, NoEffect: true}
 	held                  = heldAt(serverTime(4000))
 )
 
 // heldAt is the reply that, at this server time, another owner holds the lock for another hour.
 func heldAt(server int64) core.Reply {
-	return core.Reply{Answer: core.Held, Left: time.Hour, Server: server}
+	return core.Reply{Status: core.Held, Left: time.Hour, Server: server}
 }
 
 // heldFor is the reply that another owner's lock expires after left.
 func heldFor(left time.Duration, waitersAhead int) core.Reply {
-	return core.Reply{Answer: core.Held, Left: left, Before: waitersAhead}
+	return core.Reply{Status: core.Held, Left: left, WaitersAhead: waitersAhead}
 }
 
-func granted(grant core.Grant) core.Reply { return core.Reply{Answer: core.Granted, Grant: grant} }
+func granted(grant core.Grant) core.Reply { return core.Reply{Status: core.Granted, Grant: grant} }
 
 // newGrant returns an uncontended grant to a subscribed client. It reserves a block of fencing tokens, and is more
 // recent than any reply.
 func newGrant(fence uint64) core.Grant {
-	return core.Grant{Fence: fence, Last: fence + 65535, IsSubscribed: true, Server: 1 << 50}
+	return core.Grant{Fence: fence, LastReservedFence: fence + 65535, IsSubscribed: true, Server: 1 << 50}
 }
 
-// singleTurnGrant reserves no fencing tokens, so its hold can't pass to another call.
+// singleTurnGrant reserves no fencing tokens, so its hold allows no local handoff.
 var singleTurnGrant = core.Grant{Fence: 1}
 
 // A queueFixture drives one wait queue, as the root package would.
@@ -120,25 +120,25 @@ func (q *queueFixture) poll(now core.Instant) core.Request {
 }
 
 // addFirstWaiter adds a call to the empty queue and sends its request.
-func (q *queueFixture) addFirstWaiter(now core.Instant, kind core.Kind) (*core.Waiter, core.Request) {
+func (q *queueFixture) addFirstWaiter(now core.Instant, opts core.HoldOptions) (*core.Waiter, core.Request) {
 	q.t.Helper()
-	waiter := &core.Waiter{Kind: kind}
+	waiter := &core.Waiter{Options: opts}
 	assert.Equal(q.t, q.Join(now, waiter), askAction)
 	return waiter, q.send(now)
 }
 
 // addWaiter adds a call that must wait behind others.
-func (q *queueFixture) addWaiter(now core.Instant, kind core.Kind) *core.Waiter {
+func (q *queueFixture) addWaiter(now core.Instant, opts core.HoldOptions) *core.Waiter {
 	q.t.Helper()
-	waiter := &core.Waiter{Kind: kind}
+	waiter := &core.Waiter{Options: opts}
 	assert.Equal(q.t, q.Join(now, waiter), noAction)
 	return waiter
 }
 
 // waitInRedis adds the first call at time 0. It finds the lock held, and gets a queue position.
-func (q *queueFixture) waitInRedis(kind core.Kind) *core.Waiter {
+func (q *queueFixture) waitInRedis(opts core.HoldOptions) *core.Waiter {
 	q.t.Helper()
-	waiter, req := q.addFirstWaiter(0, kind)
+	waiter, req := q.addFirstWaiter(0, opts)
 	assert.Equal(q.t, q.reply(at(1), req, held), noAction)
 	return waiter
 }
@@ -161,7 +161,7 @@ func (q *queueFixture) grant(now core.Instant, req core.Request, waiter *core.Wa
 // handOff delivers a handoff notification for the current owner.
 func (q *queueFixture) handOff(now core.Instant, owner string, grant core.Grant) core.Action {
 	q.t.Helper()
-	action, isCurrent := q.Granted(now, owner, grant)
+	action, isCurrent := q.HandleHandoff(now, owner, grant)
 	require.True(q.t, isCurrent, "the queue must recognize its owner", owner)
 	return action
 }
@@ -178,12 +178,12 @@ func (q *queueFixture) removeWaiter(waiter *core.Waiter) core.Action {
 func (q *queueFixture) withdraw(now core.Instant, waiter *core.Waiter) core.Undo {
 	q.t.Helper()
 	position := q.removeWaiter(waiter).Position
-	undo := core.NewUndo(now, position.Unanswered, waiter.Kind.Terms.TTL)
+	undo := core.NewUndo(now, position.Unanswered, waiter.Options.Terms.TTL)
 	undo.Withdraws(position)
 	return undo
 }
 
-// A turnEnd is the result of WaitQueue.Done.
+// A turnEnd is the result of WaitQueue.EndTurn.
 type turnEnd struct {
 	next   *core.Waiter
 	rejoin bool
@@ -195,7 +195,7 @@ var (
 )
 
 func (q *queueFixture) endTurn(now core.Instant) turnEnd {
-	next, rejoin := q.Done(now)
+	next, rejoin := q.EndTurn(now)
 	return turnEnd{next: next, rejoin: rejoin}
 }
 

@@ -9,17 +9,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// FuzzKeeper adds, renews, changes and drops leases, and delivers replies, in any order. A lease must be valid only as
-// long as the replies justify, must never be revived, and must not be forgotten.
-func FuzzKeeper(f *testing.F) {
+// FuzzWatchdog tracks, renews, changes and untracks leases, and delivers replies, in any order. A lease must be valid
+// only as long as the replies justify, must never be revived, and must not be forgotten.
+func FuzzWatchdog(f *testing.F) {
 	f.Add([]byte{4, 2, 0, 1, 0, 0, 0, 5, 6, 9, 0, 0, 0, 6, 6})                   // held, renewed, renewed late
 	f.Add([]byte{4, 2, 0, 1, 0, 0, 0, 5, 6, 12, 0, 4, 0, 9, 0, 0, 0, 6, 6})      // changed during a renewal
-	f.Add([]byte{4, 2, 0, 0, 1, 2, 13, 0, 1, 0, 3, 6, 14, 0, 9, 0, 0})           // limited, dropped
+	f.Add([]byte{4, 2, 0, 0, 1, 2, 13, 0, 1, 0, 3, 6, 14, 0, 9, 0, 0})           // max hold set, untracked
 	f.Add([]byte{4, 1, 1, 1, 0, 0, 4, 3, 0, 0, 0, 0, 0, 4, 6, 9, 0, 2, 0, 3, 6}) // two leases, one without a reply
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		input := &fuzzInput{data: data[:min(len(data), 600)]}
-		sim := &keeperSim{t: t, now: core.Instant(time.Hour)}
+		sim := &watchdogSim{t: t, now: core.Instant(time.Hour)}
 		for len(input.data) > 0 && !t.Failed() {
 			sim.step(input)
 			sim.checkInvariants()
@@ -29,8 +29,8 @@ func FuzzKeeper(f *testing.F) {
 		sim.now = sim.now.Add(10000 * time.Hour)
 		sim.tick()
 		sim.checkInvariants()
-		assert.Equal(t, sim.keeper.Len(), 0)
-		assert.Equal(t, sim.keeper.Wake(sim.now), core.Never)
+		assert.Equal(t, sim.watchdog.Len(), 0)
+		assert.Equal(t, sim.watchdog.Wake(sim.now), core.Never)
 	})
 }
 
@@ -54,10 +54,10 @@ func pickTerms(in *fuzzInput) core.Terms {
 	return core.Terms{TTL: ttl, Margin: pick(in, ttl/10, ttl/4, 2*ms)}
 }
 
-// A keeperSim drives a keeper, and independently derives each lease's validity from the requests and replies.
-type keeperSim struct {
+// A watchdogSim drives a watchdog, and independently derives each lease's validity from the requests and replies.
+type watchdogSim struct {
 	t        *testing.T
-	keeper   core.Keeper
+	watchdog core.Watchdog
 	now      core.Instant
 	leases   []*simLease
 	inFlight []simRenewal
@@ -65,11 +65,11 @@ type keeperSim struct {
 
 // A simLease is a lease with its expected state.
 type simLease struct {
-	actual     core.Lease
-	terms      core.Terms
-	proven     core.Instant
-	maxHoldEnd core.Instant
-	end        core.End
+	actual         core.LeaseState
+	terms          core.Terms
+	confirmedUntil core.Instant
+	maxHoldEnd     core.Instant
+	end            core.End
 }
 
 type simRenewal struct {
@@ -78,7 +78,7 @@ type simRenewal struct {
 	terms core.Terms
 }
 
-func (l *simLease) until() core.Instant { return min(l.proven, l.maxHoldEnd) }
+func (l *simLease) until() core.Instant { return min(l.confirmedUntil, l.maxHoldEnd) }
 func (l *simLease) isLive() bool        { return l.end == core.NotEnded }
 
 func (l *simLease) limit(now core.Instant, maxHold time.Duration) {
@@ -89,7 +89,7 @@ func (l *simLease) limit(now core.Instant, maxHold time.Duration) {
 }
 
 // step applies the next operation in the input.
-func (s *keeperSim) step(in *fuzzInput) {
+func (s *watchdogSim) step(in *fuzzInput) {
 	switch op := in.intN(16); {
 	case op < 4:
 		s.now = s.now.Add(pick(in, 0, 1, ms, 3*ms, 30*ms, 300*ms, 3*time.Second, time.Hour))
@@ -102,23 +102,23 @@ func (s *keeperSim) step(in *fuzzInput) {
 	case op == 12:
 		if lease := pick(in, s.leases...); lease.isLive() { // like Extend, which checks the lease first
 			lease.terms = pickTerms(in)
-			s.keeper.Change(&lease.actual, lease.terms)
+			s.watchdog.Change(&lease.actual, lease.terms)
 			s.sendRenewal(lease)
 		}
 	case op == 13:
 		if lease := pick(in, s.leases...); lease.isLive() {
 			maxHold := pick(in, noMaxHold, 5*ms, time.Minute)
 			lease.limit(s.now, maxHold)
-			s.keeper.Limit(&lease.actual, s.now, maxHold)
+			s.watchdog.SetMaxHold(&lease.actual, s.now, maxHold)
 		}
 	case op == 14:
 		lease := pick(in, s.leases...)
-		s.keeper.Drop(&lease.actual)
+		s.watchdog.Untrack(&lease.actual)
 		if lease.isLive() {
-			s.recordEnd(lease, core.Withdrawn)
+			s.recordEnd(lease, core.Untracked)
 		}
 	case op == 15:
-		if lease := pick(in, s.leases...); s.keeper.Expire(&lease.actual, s.now) {
+		if lease := pick(in, s.leases...); s.watchdog.Expire(&lease.actual, s.now) {
 			s.recordEnd(lease, lease.actual.End())
 		} else {
 			assert.Less(s.t, s.now, lease.until(), "Expire must end an expired lease")
@@ -126,13 +126,13 @@ func (s *keeperSim) step(in *fuzzInput) {
 	}
 }
 
-func (s *keeperSim) addLease(in *fuzzInput) {
+func (s *watchdogSim) addLease(in *fuzzInput) {
 	terms := pickTerms(in)
 	grantedTerms := pick(in, terms.Handoff(), terms)
 	sent := s.now.Add(-pick(in, 0, ms, 50*ms, time.Second))
 	maxHold := pick(in, noMaxHold, noMaxHold, 5*ms, time.Minute)
-	lease := &simLease{actual: core.NewLease(terms, grantedTerms, sent), terms: terms, proven: grantedTerms.Until(sent)}
-	if lease.proven <= s.now {
+	lease := &simLease{actual: core.NewLeaseState(terms, grantedTerms, sent), terms: terms, confirmedUntil: grantedTerms.Until(sent)}
+	if lease.confirmedUntil <= s.now {
 		return // the root package doesn't keep an expired lease
 	}
 
@@ -140,12 +140,12 @@ func (s *keeperSim) addLease(in *fuzzInput) {
 	s.leases = append(s.leases, lease)
 
 	lease.actual.Holder = lease
-	lease.actual.Limit(s.now, maxHold)
-	s.keeper.Hold(&lease.actual)
+	lease.actual.SetMaxHold(s.now, maxHold)
+	s.watchdog.Track(&lease.actual)
 }
 
-// recordEnd checks and records the keeper's report that a lease has ended.
-func (s *keeperSim) recordEnd(lease *simLease, reason core.End) {
+// recordEnd checks and records the watchdog's report that a lease has ended.
+func (s *watchdogSim) recordEnd(lease *simLease, reason core.End) {
 	assert.NotEqual(s.t, reason, core.NotEnded)
 	assert.Equal(s.t, lease.actual.End(), reason)
 	if !lease.isLive() {
@@ -156,8 +156,8 @@ func (s *keeperSim) recordEnd(lease *simLease, reason core.End) {
 	lease.end = reason
 }
 
-func (s *keeperSim) tick() {
-	renew, ended := s.keeper.Tick(s.now)
+func (s *watchdogSim) tick() {
+	renew, ended := s.watchdog.Tick(s.now)
 	for _, actual := range ended {
 		lease := actual.Holder.(*simLease)
 		assert.Equal(s.t, lease.end, core.NotEnded, "a lease must end only once")
@@ -176,30 +176,30 @@ func (s *keeperSim) tick() {
 	}
 }
 
-func (s *keeperSim) sendRenewal(lease *simLease) {
+func (s *watchdogSim) sendRenewal(lease *simLease) {
 	s.inFlight = append(s.inFlight, simRenewal{lease: lease, sent: s.now, terms: lease.terms})
 }
 
 // reply completes the in-flight renewal at index i.
-func (s *keeperSim) reply(i int, outcome core.Outcome) {
+func (s *watchdogSim) reply(i int, outcome core.Outcome) {
 	renewal := s.inFlight[i]
 	s.inFlight = slices.Delete(s.inFlight, i, i+1)
 	lease := renewal.lease
 	if outcome == core.Renewed && lease.isLive() && s.now < lease.until() {
-		lease.proven = max(lease.proven, renewal.terms.Until(renewal.sent))
+		lease.confirmedUntil = max(lease.confirmedUntil, renewal.terms.Until(renewal.sent))
 	}
 
-	if end := s.keeper.Renewal(&lease.actual, renewal.terms, renewal.sent, s.now, outcome); end != core.NotEnded {
+	if end := s.watchdog.Renewal(&lease.actual, renewal.terms, renewal.sent, s.now, outcome); end != core.NotEnded {
 		s.recordEnd(lease, end)
 		return
 	}
 	assert.Equal(s.t, lease.end, core.NotEnded, "Renewal must not revive a lease")
-	assert.NotEqual(s.t, outcome, core.NotOurs, "Renewal must end a lease whose lock is taken")
+	assert.NotEqual(s.t, outcome, core.NotOurs, "Renewal must end a lease whose owner has lost the lock")
 	assert.Less(s.t, s.now, lease.until(), "Renewal must end an expired lease")
 }
 
-func (s *keeperSim) checkInvariants() {
-	wake := s.keeper.Wake(s.now)
+func (s *watchdogSim) checkInvariants() {
+	wake := s.watchdog.Wake(s.now)
 	live := 0
 	for _, lease := range s.leases {
 		assert.Equal(s.t, lease.actual.End(), lease.end)
@@ -209,9 +209,9 @@ func (s *keeperSim) checkInvariants() {
 
 		live++
 		assert.LessOrEqual(s.t, lease.actual.Until(), lease.until(), "the replies must justify the validity")
-		assert.LessOrEqual(s.t, wake, lease.until(), "the keeper must wake by the end of the lease")
+		assert.LessOrEqual(s.t, wake, lease.until(), "the watchdog must wake by the end of the lease")
 		assert.LessOrEqual(s.t, wake.Sub(s.now), max(lease.terms.Margin/2, ms), "and within half a margin")
-		assert.True(s.t, slices.Contains(s.keeper.Leases(), &lease.actual), "the keeper must have every live lease")
+		assert.True(s.t, slices.Contains(s.watchdog.Leases(), &lease.actual), "the watchdog must have every live lease")
 	}
-	assert.Equal(s.t, s.keeper.Len(), live)
+	assert.Equal(s.t, s.watchdog.Len(), live)
 }

@@ -28,7 +28,7 @@ func TestHandoffCountsFromLastPoll(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter, req := queue.addFirstWaiter(0, longKind)
+			waiter, req := queue.addFirstWaiter(0, longOptions)
 			if tt.hasPolled {
 				queue.reply(at(1), req, held)
 				queue.reply(at(1100), queue.poll(at(lastPoll)), held)
@@ -54,12 +54,12 @@ func TestHandoffCountsFromLastPoll(t *testing.T) {
 
 func TestStaleHandoffIsDetectedByServerTime(t *testing.T) {
 	queue := newQueue(t)
-	_, req := queue.addFirstWaiter(0, kind)
+	_, req := queue.addFirstWaiter(0, opts)
 	queue.reply(at(1), req, heldAt(serverTime(0)))
 
 	// The lock is handed to o1 at 10 ms, but both the notification and the process stall. The key expires at 1009 ms,
 	// and another process acquires the lock.
-	stale := core.Grant{Fence: 5, Last: 70000, IsSubscribed: true, Server: serverTime(10)}
+	stale := core.Grant{Fence: 5, LastReservedFence: 70000, IsSubscribed: true, Server: serverTime(10)}
 	queue.reply(at(1101), queue.poll(at(1100)), heldAt(serverTime(1100)))
 	action := queue.handOff(at(1102), "o1", stale)
 
@@ -70,12 +70,12 @@ func TestStaleHandoffIsDetectedByServerTime(t *testing.T) {
 // If the server's clock jumps back, only the current holder's fencing token shows that a notification is stale.
 func TestStaleHandoffIsDetectedByFencingToken(t *testing.T) {
 	const holderFence = 70005
-	beforeJump := core.Reply{Answer: core.Held, Left: time.Hour, Server: serverTime(2000), Fence: 4}
-	afterJump := core.Reply{Answer: core.Held, Left: time.Hour, Server: serverTime(1100), Fence: holderFence}
+	beforeJump := core.Reply{Status: core.Held, Left: time.Hour, Server: serverTime(2000), Fence: 4}
+	afterJump := core.Reply{Status: core.Held, Left: time.Hour, Server: serverTime(1100), Fence: holderFence}
 	for fence, wantServe := range map[uint64]bool{5: false, holderFence: false, holderFence + 1: true} {
 		t.Run(fmt.Sprint("token ", fence), func(t *testing.T) {
 			queue := newQueue(t)
-			_, req := queue.addFirstWaiter(0, kind)
+			_, req := queue.addFirstWaiter(0, opts)
 			queue.reply(at(1), req, beforeJump)
 			queue.reply(at(1101), queue.poll(at(1100)), afterJump)
 			grant := newGrant(fence)
@@ -92,8 +92,8 @@ func TestStaleHandoffIsDetectedByFencingToken(t *testing.T) {
 // before it could be renewed.
 func TestHandoffIsNotUsedIfMarginConsumesItsTTL(t *testing.T) {
 	queue := newQueue(t)
-	first := queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: longTerms.Margin + 50*ms, Margin: 100 * ms}})
-	queue.addWaiter(at(1), longKind)
+	first := queue.waitInRedis(core.HoldOptions{Terms: core.Terms{TTL: longTerms.Margin + 50*ms, Margin: 100 * ms}})
+	queue.addWaiter(at(1), longOptions)
 	queue.removeWaiter(first)
 
 	action := queue.handOff(at(20), "o1", newGrant(5))
@@ -104,8 +104,8 @@ func TestHandoffIsNotUsedIfMarginConsumesItsTTL(t *testing.T) {
 
 func TestHandoffHasShorterTTLOfLaterRequest(t *testing.T) {
 	queue := newQueue(t)
-	first := queue.waitInRedis(longKind)
-	second := queue.addWaiter(at(1), kind)
+	first := queue.waitInRedis(longOptions)
+	second := queue.addWaiter(at(1), opts)
 	queue.removeWaiter(first)
 	queue.reply(at(101), queue.poll(at(100)), held)
 
@@ -116,8 +116,8 @@ func TestHandoffHasShorterTTLOfLaterRequest(t *testing.T) {
 
 func TestHandoffAssumesShorterTTLIfRequestOrderIsUnknown(t *testing.T) {
 	queue := newQueue(t)
-	first, req := queue.addFirstWaiter(0, kind)
-	queue.addWaiter(0, longKind)
+	first, req := queue.addFirstWaiter(0, opts)
+	queue.addWaiter(0, longOptions)
 	queue.reply(at(1), req, noReply)
 	queue.removeWaiter(first)
 	queue.poll(at(26)) // may run before the first request
@@ -129,7 +129,7 @@ func TestHandoffAssumesShorterTTLIfRequestOrderIsUnknown(t *testing.T) {
 
 func TestHandoffDoesNotOutlastShortTTL(t *testing.T) {
 	queue := newQueue(t)
-	waiter := queue.waitInRedis(kind)
+	waiter := queue.waitInRedis(opts)
 
 	require.Equal(t, queue.handOff(at(100), "o1", newGrant(5)).Serve, waiter)
 
@@ -151,7 +151,7 @@ func TestReplyAfterHandoffKeepsHold(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := queue.waitInRedis(kind)
+			waiter := queue.waitInRedis(opts)
 			req := queue.poll(at(300))
 			require.Equal(t, queue.handOff(at(301), "o1", newGrant(5)).Serve, waiter)
 			hold := queue.Hold()
@@ -174,7 +174,7 @@ func TestHandoffAfterGrantHasNoEffect(t *testing.T) {
 
 func TestLateHandoffDuringPollCausesAnotherPoll(t *testing.T) {
 	queue := newQueue(t)
-	waiter := queue.waitInRedis(kind)
+	waiter := queue.waitInRedis(opts)
 	req := queue.poll(at(700))
 
 	require.Equal(t, queue.handOff(at(701), "o1", newGrant(5)), noAction, "too little validity is left")
@@ -185,7 +185,7 @@ func TestLateHandoffDuringPollCausesAnotherPoll(t *testing.T) {
 
 func TestThirdMissedHandoffMovesWaiterToBackOfQueue(t *testing.T) {
 	queue := newQueue(t)
-	queue.waitInRedis(kind)
+	queue.waitInRedis(opts)
 
 	for i, wantSince := range []int64{held.Server, held.Server, 0} {
 		tooLate := at(700 + 1000*float64(i))
@@ -205,36 +205,36 @@ func TestThirdMissedHandoffMovesWaiterToBackOfQueue(t *testing.T) {
 func TestHandoffIsRenewedEarlyOnlyIfItHasLessThanFullTTL(t *testing.T) {
 	const notified, earlyRenewal = 10, 100
 	for name, tt := range map[string]struct {
-		kind    core.Kind
+		options core.HoldOptions
 		wantDue core.Instant
 	}{
-		"reduced TTL": {kind: longKind, wantDue: at(notified + earlyRenewal)},
-		"full TTL":    {kind: kind, wantDue: at(renewInterval)},
+		"reduced TTL": {options: longOptions, wantDue: at(notified + earlyRenewal)},
+		"full TTL":    {options: opts, wantDue: at(renewInterval)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := queue.waitInRedis(tt.kind)
+			waiter := queue.waitInRedis(tt.options)
 			require.Equal(t, queue.handOff(at(notified), "o1", newGrant(5)).Serve, waiter)
-			keeper := new(core.Keeper)
-			keeper.Hold(&queue.Hold().Lease)
+			watchdog := new(core.Watchdog)
+			watchdog.Track(&queue.Hold().Lease)
 
-			assertTickIsIdle(t, keeper, tt.wantDue-1)
-			assertTickRenews(t, keeper, tt.wantDue, &queue.Hold().Lease)
+			assertTickIsIdle(t, watchdog, tt.wantDue-1)
+			assertTickRenews(t, watchdog, tt.wantDue, &queue.Hold().Lease)
 		})
 	}
 }
 
 func TestHandoffWithOwnTTLIsUsedDespiteLargeMargin(t *testing.T) {
 	queue := newQueue(t)
-	waiter := queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: time.Second, Margin: 600 * ms}})
+	waiter := queue.waitInRedis(core.HoldOptions{Terms: core.Terms{TTL: time.Second, Margin: 600 * ms}})
 
 	assert.Equal(t, queue.handOff(at(10), "o1", newGrant(5)).Serve, waiter)
 }
 
 func TestHandoffIsNotUsedIfLostRequestMaySetLongerTTL(t *testing.T) {
 	queue := newQueue(t)
-	first, req := queue.addFirstWaiter(0, longKind)
-	queue.addWaiter(0, kind)
+	first, req := queue.addFirstWaiter(0, longOptions)
+	queue.addWaiter(0, opts)
 	queue.reply(at(1), req, noReply)
 	queue.removeWaiter(first)
 	queue.reply(at(3), queue.send(at(2)), held)
@@ -244,7 +244,7 @@ func TestHandoffIsNotUsedIfLostRequestMaySetLongerTTL(t *testing.T) {
 
 func TestCountOfMissedHandoffsRestartsAtBackOfQueue(t *testing.T) {
 	queue := newQueue(t)
-	queue.waitInRedis(kind)
+	queue.waitInRedis(opts)
 	stale := core.Grant{Fence: 5, Server: held.Server - 1}
 
 	var since []int64
@@ -260,7 +260,7 @@ func TestCountOfMissedHandoffsRestartsAtBackOfQueue(t *testing.T) {
 
 func TestHandoffIsNotUsedIfCallNeedsWholeMargin(t *testing.T) {
 	queue := newQueue(t)
-	queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: time.Minute, Margin: 6 * time.Second}, WholeMargin: true})
+	queue.waitInRedis(core.HoldOptions{Terms: core.Terms{TTL: time.Minute, Margin: 6 * time.Second}, WholeMargin: true})
 
 	assert.Equal(t, queue.handOff(at(10), "o1", newGrant(5)), askAction)
 }

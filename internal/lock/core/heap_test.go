@@ -11,9 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// The test applies random operations to a keeper and to a model without a heap. After each, they must agree on which
+// The test applies random operations to a watchdog and to a model without a heap. After each, they must agree on which
 // leases have ended, which are renewed, and when to wake up.
-func TestKeeperAgreesWithListModel(t *testing.T) {
+func TestWatchdogAgreesWithListModel(t *testing.T) {
 	for seed := range uint64(300) {
 		model := &listModel{rng: rand.New(rand.NewPCG(seed, 1))}
 		for range 400 {
@@ -24,17 +24,17 @@ func TestKeeperAgreesWithListModel(t *testing.T) {
 	}
 }
 
-// A listModel drives a keeper, and tracks the expected state of its leases in a plain list.
+// A listModel drives a watchdog, and tracks the expected state of its leases in a plain list.
 type listModel struct {
-	keeper core.Keeper
-	rng    *rand.Rand
-	now    core.Instant
-	leases []*modelLease
+	watchdog core.Watchdog
+	rng      *rand.Rand
+	now      core.Instant
+	leases   []*modelLease
 }
 
 // A modelLease is the expected state of a lease.
 type modelLease struct {
-	actual     *core.Lease
+	actual     *core.LeaseState
 	until      core.Instant
 	maxHoldEnd core.Instant
 	due        core.Instant
@@ -66,7 +66,7 @@ func (l *modelLease) recordRenewal(sent, now core.Instant, outcome core.Outcome)
 	switch {
 	case !l.isLive():
 	case outcome == core.NotOurs:
-		l.end = core.Taken
+		l.end = core.OwnerLost
 	case now >= l.until:
 		l.expire()
 	case outcome == core.Renewed:
@@ -96,12 +96,12 @@ func (m *listModel) step() error {
 	case len(m.leases) == 0: // the other operations need a lease
 	case op == 6:
 		lease := m.pickLease()
-		m.keeper.Drop(lease.actual)
+		m.watchdog.Untrack(lease.actual)
 		if lease.isLive() {
-			lease.end = core.Withdrawn
+			lease.end = core.Untracked
 		}
 	case op == 7:
-		if lease := m.pickLease(); m.keeper.Expire(lease.actual, m.now) && lease.isLive() {
+		if lease := m.pickLease(); m.watchdog.Expire(lease.actual, m.now) && lease.isLive() {
 			lease.expire()
 		}
 	default:
@@ -109,7 +109,7 @@ func (m *listModel) step() error {
 		sent := m.now.Add(-m.millisBelow(60))
 		outcomes := []core.Outcome{core.Renewed, core.Renewed, core.Unsure, core.Unsure, core.NotOurs}
 		outcome := outcomes[m.rng.IntN(len(outcomes))]
-		m.keeper.Renewal(lease.actual, lease.actual.Terms(), sent, m.now, outcome)
+		m.watchdog.Renewal(lease.actual, lease.actual.Terms(), sent, m.now, outcome)
 		lease.recordRenewal(sent, m.now, outcome)
 	}
 	return nil
@@ -124,14 +124,14 @@ func (m *listModel) addLease() {
 	}
 	lease.extend(m.now, m.now)
 
-	m.keeper.Hold(lease.actual)
+	m.watchdog.Track(lease.actual)
 	m.leases = append(m.leases, lease)
 }
 
-// tick checks that the keeper ends exactly the expired leases. It must renew those that are due, and may also renew
+// tick checks that the watchdog ends exactly the expired leases. It must renew those that are due, and may also renew
 // those that are almost due.
 func (m *listModel) tick() error {
-	renew, ended := m.keeper.Tick(m.now)
+	renew, ended := m.watchdog.Tick(m.now)
 	for _, lease := range m.leases {
 		if !lease.isLive() {
 			continue
@@ -159,10 +159,10 @@ func (m *listModel) tick() error {
 	return nil
 }
 
-// compare returns the first difference between the keeper and the model.
+// compare returns the first difference between the watchdog and the model.
 func (m *listModel) compare() error {
 	const maxSleep = 13 * ms // just over half of the largest margin
-	kept := m.keeper.Leases()
+	tracked := m.watchdog.Leases()
 	live := 0
 	wakeBy := core.Never
 	for _, lease := range m.leases {
@@ -172,8 +172,8 @@ func (m *listModel) compare() error {
 		if got := lease.actual.Until(); got != lease.until {
 			return fmt.Errorf("got validity until %d, want %d", got, lease.until)
 		}
-		if got := slices.Contains(kept, lease.actual); got != lease.isLive() {
-			return fmt.Errorf("lease with end reason %d: got kept=%t, want %t", lease.end, got, lease.isLive())
+		if got := slices.Contains(tracked, lease.actual); got != lease.isLive() {
+			return fmt.Errorf("lease with end reason %d: got tracked=%t, want %t", lease.end, got, lease.isLive())
 		}
 		if lease.isLive() {
 			live++
@@ -181,9 +181,9 @@ func (m *listModel) compare() error {
 		}
 	}
 
-	switch wake := m.keeper.Wake(m.now); {
-	case m.keeper.Len() != live:
-		return fmt.Errorf("got %d leases, want %d", m.keeper.Len(), live)
+	switch wake := m.watchdog.Wake(m.now); {
+	case m.watchdog.Len() != live:
+		return fmt.Errorf("got %d leases, want %d", m.watchdog.Len(), live)
 	case wake > wakeBy:
 		return fmt.Errorf("got a wakeup at %d, want one by %d", wake, wakeBy)
 	case live == 0 && wake != core.Never:

@@ -6,49 +6,49 @@ import "time"
 // which saves a request per call. The server reserves a block of fencing tokens, so each turn has its own. The owner is
 // the random token in the lock's value. In a handoff, the server grants the lock to the next process.
 
-// Limits on passing a hold between the calls of one process.
+// Limits on local handoffs.
 const (
 	// While other processes are waiting, or may be waiting unnoticed. A few turns amortize the round trip of a handoff,
 	// but waiting processes must not be delayed any longer.
-	maxContendedPasses = 8
-	maxContendedTime   = 10 * time.Millisecond
+	maxContendedHandoffs = 8
+	maxContendedTime     = 10 * time.Millisecond
 	// While no other process is known to be waiting. The notification about a waiter can be lost.
 	maxUncontendedTime = time.Second
 )
 
 // A Grant contains the data returned with an acquired lock.
 type Grant struct {
-	Fence        uint64
-	Last         uint64 // the last fencing token reserved for later turns; 0 if none
-	Server       int64  // server time of the handoff or the reply, in us
-	Slot         int    // of a semaphore
-	Others       bool   // other processes wait in the queue on the server
-	IsSubscribed bool   // the subscription has been active since before the request
+	Fence             uint64
+	LastReservedFence uint64 // later turns can use the fencing tokens up to this one; 0 if none are reserved
+	Server            int64  // server time of the handoff or the reply, in us
+	Slot              int    // of a semaphore
+	Others            bool   // other processes wait in the queue on the server
+	IsSubscribed      bool   // the subscription has been active since before the request
 }
 
 // A Hold is one grant of a lock to a process, which lasts for one or more turns.
 type Hold struct {
-	Lease      Lease
+	Lease      LeaseState
 	Owner      string
-	Kind       Kind
+	Options    HoldOptions
 	Slot       int
 	Unanswered Unanswered // requests of the owner that may still run
 
-	fence, last  uint64 // the fencing token of the current turn, and the last reserved one
-	spent        uint64 // the highest fencing token that reached Raise after its turn; must not be reissued
-	isSubscribed bool
-	othersWait   bool
-	isOverlong   bool // the server may keep it for longer than the TTL in Kind
-	began        Instant
-	passes       int // how many times the hold has passed from one call to the next
-	writes       int // the requests of Lease.Exec that may still run
+	fence, last      uint64 // the fencing token of the current turn, and the last reserved one
+	spent            uint64 // the highest fencing token that reached Raise after its turn; must not be reissued
+	isSubscribed     bool
+	othersWait       bool
+	mayHaveLongerTTL bool // the server may keep it for longer than the TTL in Options
+	began            Instant
+	localHandoffs    int // how many times one call has handed the hold to the next
+	writes           int // the requests of Lease.Exec that may still run
 }
 
-// NewHold returns the hold that a request of this kind, sent at sent, has obtained.
-func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
+// NewHold returns the hold that a request with these options, sent at sent, has obtained.
+func NewHold(owner string, opts HoldOptions, sent Instant, g Grant) *Hold {
 	return &Hold{
-		Lease: NewLease(k.Terms, k.Terms, sent), Owner: owner, Kind: k, Slot: g.Slot,
-		fence: g.Fence, last: max(g.Fence, g.Last), othersWait: g.Others, isSubscribed: g.IsSubscribed,
+		Lease: NewLeaseState(opts.Terms, opts.Terms, sent), Owner: owner, Options: opts, Slot: g.Slot,
+		fence: g.Fence, last: max(g.Fence, g.LastReservedFence), othersWait: g.Others, isSubscribed: g.IsSubscribed,
 	}
 }
 
@@ -56,12 +56,12 @@ func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
 func (h *Hold) Fence() uint64 { return h.fence }
 
 // FirstFence returns the first turn's fencing token, which is the one in the lock's value unless it was raised.
-func (h *Hold) FirstFence() uint64 { return h.fence - uint64(h.passes) }
+func (h *Hold) FirstFence() uint64 { return h.fence - uint64(h.localHandoffs) }
 
 // ChangeTerms records that the current turn has requested different terms.
 func (h *Hold) ChangeTerms(t Terms) {
-	h.isOverlong = h.isOverlong || t.TTL < h.Kind.Terms.TTL
-	h.Kind.Terms = t
+	h.mayHaveLongerTTL = h.mayHaveLongerTTL || t.TTL < h.Options.Terms.TTL
+	h.Options.Terms = t
 }
 
 // BeginWrite records a write that the server accepts from every turn of this hold. No other call gets a turn while it may still run.
@@ -71,13 +71,13 @@ func (h *Hold) BeginWrite() { h.writes++ }
 func (h *Hold) EndWrite() { h.writes-- }
 
 // Turns returns how many turns came before the current one.
-func (h *Hold) Turns() int { return h.passes }
+func (h *Hold) Turns() int { return h.localHandoffs }
 
 // Used returns the last fencing token used, which a release reports to the server. If tokens 10 to 19 are reserved, it
 // returns 12 in the third turn, and 13 to 19 become available again. It returns 0 if there was only one turn and no
 // tokens are reserved, because the lock's value on the server then already contains the token.
 func (h *Hold) Used() uint64 {
-	if h.passes == 0 && h.fence == h.last {
+	if h.localHandoffs == 0 && h.fence == h.last {
 		return 0
 	}
 
@@ -103,7 +103,7 @@ func (h *Hold) NoteUnsubscribed() { h.isSubscribed = false }
 // answered handles the result of an acquire request that was still in flight when a handoff granted the lock. If a
 // request stays counted in Unanswered, the client later sends another release in the background (undo.go).
 func (h *Hold) answered(now Instant, r Reply, isReleasing bool) {
-	if r.Answer == NoAnswer {
+	if r.Status == NoAnswer {
 		return // the request may still run, so it stays counted
 	}
 
@@ -125,12 +125,12 @@ func alreadyRan(now Instant) Unanswered {
 	return Unanswered{Count: 1, Deadline: now, NotAfter: LongAgo}
 }
 
-// mayPass reports whether w can have the next turn without a request to the server.
-func (h *Hold) mayPass(now Instant, w *Waiter) bool {
-	t := h.Kind.Terms
+// canHandOffLocally reports whether w can have the next turn without a request to the server.
+func (h *Hold) canHandOffLocally(now Instant, w *Waiter) bool {
+	t := h.Options.Terms
 	shortestTurn := (t.TTL - t.Margin) / 4 // no call should begin with a lease that is about to end
-	hasTimeForTurn := h.Lease.proven.Sub(now) >= shortestTurn
-	hasSameOptions := w.Kind == h.Kind && !h.isOverlong
+	hasTimeForTurn := h.Lease.confirmedUntil.Sub(now) >= shortestTurn
+	hasSameOptions := w.Options == h.Options && !h.mayHaveLongerTTL
 	hasSpareFence := h.fence < h.last
 	isWriting := h.writes > 0
 	if !hasTimeForTurn || !hasSameOptions || !hasSpareFence || isWriting {
@@ -138,7 +138,7 @@ func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 	}
 
 	if h.othersWait || !h.isSubscribed {
-		return h.passes < maxContendedPasses && now.Sub(h.began) < maxContendedTime
+		return h.localHandoffs < maxContendedHandoffs && now.Sub(h.began) < maxContendedTime
 	}
 
 	return now.Sub(h.began) < maxUncontendedTime

@@ -10,18 +10,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// Limits on passing a hold between calls. The times are in milliseconds.
+// Limits on local handoffs. The times are in milliseconds.
 const (
-	maxContendedPasses = 8
-	maxContendedTime   = 10
-	maxUncontendedTime = 1000
+	maxContendedHandoffs = 8
+	maxContendedTime     = 10
+	maxUncontendedTime   = 1000
 )
 
 // newHoldingQueue returns a queue whose owner o1 has held the lock since time 0.
 func newHoldingQueue(t *testing.T, grant core.Grant) *queueFixture {
 	t.Helper()
 	queue := newQueue(t)
-	holder, req := queue.addFirstWaiter(0, kind)
+	holder, req := queue.addFirstWaiter(0, opts)
 	queue.grant(0, req, holder, grant)
 	return queue
 }
@@ -31,50 +31,50 @@ func newHoldingQueue(t *testing.T, grant core.Grant) *queueFixture {
 func newReleasingQueue(t *testing.T) (*queueFixture, *core.Waiter, core.Request) {
 	t.Helper()
 	queue := newHoldingQueue(t, singleTurnGrant)
-	waiter := queue.addWaiter(0, kind)
+	waiter := queue.addWaiter(0, opts)
 	require.Equal(t, queue.endTurn(at(10)), releaseAndRejoin)
 	return queue, waiter, queue.send(at(10))
 }
 
-func TestDonePassesHoldOrRejoinsWaitQueue(t *testing.T) {
-	const lastPass = validity * 3 / 4
-	contended := core.Grant{Fence: 1, Last: 100, Others: true, IsSubscribed: true}
-	unsubscribed := core.Grant{Fence: 1, Last: 100}
+func TestEndTurnHandsOffLocallyOrRejoinsWaitQueue(t *testing.T) {
+	const lastHandoff = validity * 3 / 4
+	contended := core.Grant{Fence: 1, LastReservedFence: 100, Others: true, IsSubscribed: true}
+	unsubscribed := core.Grant{Fence: 1, LastReservedFence: 100}
 	longerTTL := core.Terms{TTL: terms.TTL + ms, Margin: terms.Margin}
 	for _, tt := range []struct {
-		name     string
-		grant    core.Grant
-		nextKind core.Kind // by default, the holder's
-		now      core.Instant
-		wantPass bool
+		name        string
+		grant       core.Grant
+		nextOptions core.HoldOptions // by default, the holder's
+		now         core.Instant
+		wantHandoff bool
 	}{
-		{name: "immediately", grant: newGrant(1), wantPass: true},
-		{name: "just enough validity", grant: newGrant(1), now: at(lastPass), wantPass: true},
-		{name: "too little validity", grant: newGrant(1), now: at(lastPass) + 1},
+		{name: "immediately", grant: newGrant(1), wantHandoff: true},
+		{name: "just enough validity", grant: newGrant(1), now: at(lastHandoff), wantHandoff: true},
+		{name: "too little validity", grant: newGrant(1), now: at(lastHandoff) + 1},
 		{name: "no validity", grant: newGrant(1), now: at(validity)},
-		{name: "different label", grant: newGrant(1), nextKind: core.Kind{Terms: terms, Label: "other"}},
-		{name: "different TTL", grant: newGrant(1), nextKind: core.Kind{Terms: longerTTL}},
-		{name: "one token left", grant: core.Grant{Fence: 1, Last: 2, IsSubscribed: true}, wantPass: true},
-		{name: "no token left", grant: core.Grant{Fence: 1, Last: 1, IsSubscribed: true}},
+		{name: "different label", grant: newGrant(1), nextOptions: core.HoldOptions{Terms: terms, Label: "other"}},
+		{name: "different TTL", grant: newGrant(1), nextOptions: core.HoldOptions{Terms: longerTTL}},
+		{name: "one token left", grant: core.Grant{Fence: 1, LastReservedFence: 2, IsSubscribed: true}, wantHandoff: true},
+		{name: "no token left", grant: core.Grant{Fence: 1, LastReservedFence: 1, IsSubscribed: true}},
 		{name: "no tokens reserved", grant: core.Grant{Fence: 1, IsSubscribed: true}},
-		{name: "contended", grant: contended, now: at(maxContendedTime) - 1, wantPass: true},
+		{name: "contended", grant: contended, now: at(maxContendedTime) - 1, wantHandoff: true},
 		{name: "contended for too long", grant: contended, now: at(maxContendedTime)},
-		{name: "unsubscribed", grant: unsubscribed, now: at(maxContendedTime) - 1, wantPass: true},
+		{name: "unsubscribed", grant: unsubscribed, now: at(maxContendedTime) - 1, wantHandoff: true},
 		{name: "unsubscribed for too long", grant: unsubscribed, now: at(maxContendedTime)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newHoldingQueue(t, tt.grant)
-			nextKind := cmp.Or(tt.nextKind, kind)
-			waiter := queue.addWaiter(0, nextKind)
+			nextOptions := cmp.Or(tt.nextOptions, opts)
+			waiter := queue.addWaiter(0, nextOptions)
 			hold := queue.Hold()
 
 			got := queue.endTurn(tt.now)
 
 			require.Equal(t, queue.Hold(), hold)
-			if !tt.wantPass {
+			if !tt.wantHandoff {
 				require.Equal(t, got, releaseAndRejoin)
-				deadline := tt.now.Add(nextKind.Terms.TTL - nextKind.Terms.Margin)
-				want := core.Request{Owner: "o2", Kind: nextKind, Sent: tt.now, Deadline: deadline}
+				deadline := tt.now.Add(nextOptions.Terms.TTL - nextOptions.Terms.Margin)
+				want := core.Request{Owner: "o2", Options: nextOptions, Sent: tt.now, Deadline: deadline}
 				assert.Equal(t, queue.send(tt.now), want)
 				return
 			}
@@ -88,12 +88,12 @@ func TestDonePassesHoldOrRejoinsWaitQueue(t *testing.T) {
 	}
 }
 
-func TestUncontendedHoldPassesForOneSecond(t *testing.T) {
+func TestUncontendedHoldAllowsLocalHandoffsForOneSecond(t *testing.T) {
 	queue := newQueue(t)
-	holder, req := queue.addFirstWaiter(0, longKind)
+	holder, req := queue.addFirstWaiter(0, longOptions)
 	queue.grant(0, req, holder, newGrant(1))
 	for range 2000 {
-		queue.addWaiter(0, longKind)
+		queue.addWaiter(0, longOptions)
 	}
 
 	for i := range maxUncontendedTime - 1 {
@@ -105,110 +105,110 @@ func TestUncontendedHoldPassesForOneSecond(t *testing.T) {
 }
 
 func TestContentionLimitsCountFromGrantNotFromNotification(t *testing.T) {
-	t.Run("passes", func(t *testing.T) {
+	t.Run("handoffs", func(t *testing.T) {
 		queue := newHoldingQueue(t, newGrant(1))
 		for range 21 {
-			queue.addWaiter(0, kind)
+			queue.addWaiter(0, opts)
 		}
-		for range maxContendedPasses + 4 {
-			require.NotEqual(t, queue.endTurn(at(1)).next, nil, "an uncontended hold must pass")
+		for range maxContendedHandoffs + 4 {
+			require.NotEqual(t, queue.endTurn(at(1)).next, nil, "an uncontended hold must be handed off locally")
 		}
 
-		queue.Wanted("o1")
+		queue.NoteRemoteWaiter("o1")
 
 		assert.Equal(t, queue.endTurn(at(1)), releaseAndRejoin)
 	})
 
 	t.Run("time", func(t *testing.T) {
 		queue := newHoldingQueue(t, newGrant(1))
-		queue.addWaiter(0, kind)
+		queue.addWaiter(0, opts)
 
-		queue.Wanted("o1")
+		queue.NoteRemoteWaiter("o1")
 
 		assert.Equal(t, queue.endTurn(at(maxContendedTime)), releaseAndRejoin)
 	})
 }
 
-func TestPassesAreLimitedIfAnotherProcessMayBeWaiting(t *testing.T) {
+func TestLocalHandoffsAreLimitedIfAnotherProcessMayBeWaiting(t *testing.T) {
 	const calls = 20
-	countPasses := func(queue *queueFixture) (passes int) {
+	countHandoffs := func(queue *queueFixture) (handoffs int) {
 		for range calls {
-			queue.addWaiter(at(2), kind)
+			queue.addWaiter(at(2), opts)
 		}
 		for queue.endTurn(at(2)).next != nil {
-			passes++
+			handoffs++
 		}
-		return passes
+		return handoffs
 	}
 
 	t.Run("never notified", func(t *testing.T) {
-		assert.Equal(t, countPasses(newHoldingQueue(t, newGrant(1))), calls)
+		assert.Equal(t, countHandoffs(newHoldingQueue(t, newGrant(1))), calls)
 	})
 
 	t.Run("notified about other owners", func(t *testing.T) {
 		queue := newQueue(t)
-		waiter, req := queue.addFirstWaiter(0, kind)
-		queue.Wanted("o0")
+		waiter, req := queue.addFirstWaiter(0, opts)
+		queue.NoteRemoteWaiter("o0")
 		queue.grant(at(1), req, waiter, newGrant(1))
-		queue.Wanted("o2")
-		queue.Wanted("")
+		queue.NoteRemoteWaiter("o2")
+		queue.NoteRemoteWaiter("")
 
-		assert.Equal(t, countPasses(queue), calls)
+		assert.Equal(t, countHandoffs(queue), calls)
 	})
 
 	t.Run("notified about the previous owner", func(t *testing.T) {
 		queue := newQueue(t)
-		previous, _ := queue.addFirstWaiter(0, kind)
-		queue.Wanted("o1")
+		previous, _ := queue.addFirstWaiter(0, opts)
+		queue.NoteRemoteWaiter("o1")
 		queue.removeWaiter(previous)
-		waiter, req := queue.addFirstWaiter(0, kind)
+		waiter, req := queue.addFirstWaiter(0, opts)
 		queue.grant(at(1), req, waiter, newGrant(1))
 
-		assert.Equal(t, countPasses(queue), calls)
+		assert.Equal(t, countHandoffs(queue), calls)
 	})
 
 	t.Run("notified before the grant", func(t *testing.T) {
 		queue := newQueue(t)
-		waiter, req := queue.addFirstWaiter(0, kind)
-		queue.Wanted("o1")
+		waiter, req := queue.addFirstWaiter(0, opts)
+		queue.NoteRemoteWaiter("o1")
 		queue.grant(at(1), req, waiter, newGrant(1))
 
-		assert.Equal(t, countPasses(queue), maxContendedPasses)
+		assert.Equal(t, countHandoffs(queue), maxContendedHandoffs)
 	})
 
 	t.Run("notified before the handoff", func(t *testing.T) {
 		queue := newQueue(t)
-		queue.waitInRedis(kind)
-		queue.Wanted("o1")
+		queue.waitInRedis(opts)
+		queue.NoteRemoteWaiter("o1")
 		queue.handOff(at(1), "o1", newGrant(1))
 
-		assert.Equal(t, countPasses(queue), maxContendedPasses)
+		assert.Equal(t, countHandoffs(queue), maxContendedHandoffs)
 	})
 
 	t.Run("notified after the grant", func(t *testing.T) {
 		queue := newHoldingQueue(t, newGrant(1))
-		queue.Wanted("o1")
+		queue.NoteRemoteWaiter("o1")
 
-		assert.Equal(t, countPasses(queue), maxContendedPasses)
+		assert.Equal(t, countHandoffs(queue), maxContendedHandoffs)
 	})
 
 	t.Run("reported in the grant", func(t *testing.T) {
-		queue := newHoldingQueue(t, core.Grant{Fence: 1, Last: 65536, IsSubscribed: true, Others: true})
+		queue := newHoldingQueue(t, core.Grant{Fence: 1, LastReservedFence: 65536, IsSubscribed: true, Others: true})
 
-		assert.Equal(t, countPasses(queue), maxContendedPasses)
+		assert.Equal(t, countHandoffs(queue), maxContendedHandoffs)
 	})
 
 	t.Run("not subscribed", func(t *testing.T) {
-		queue := newHoldingQueue(t, core.Grant{Fence: 1, Last: 65536})
+		queue := newHoldingQueue(t, core.Grant{Fence: 1, LastReservedFence: 65536})
 
-		assert.Equal(t, countPasses(queue), maxContendedPasses)
+		assert.Equal(t, countHandoffs(queue), maxContendedHandoffs)
 	})
 
 	t.Run("subscription lost", func(t *testing.T) {
 		queue := newHoldingQueue(t, newGrant(1))
 		queue.Hold().NoteUnsubscribed()
 
-		assert.Equal(t, countPasses(queue), maxContendedPasses)
+		assert.Equal(t, countHandoffs(queue), maxContendedHandoffs)
 	})
 }
 
@@ -217,25 +217,25 @@ func TestUsedReportsLastFencingTokenUnlessRedisKnowsIt(t *testing.T) {
 	for _, tt := range []struct {
 		name                  string
 		lastReserved, raiseTo uint64
-		passes                int
+		handoffs              int
 		wantFence, wantUsed   uint64
-		wantPass              bool
+		wantHandoff           bool
 	}{
 		{name: "none reserved", wantFence: 5},
-		{name: "reserved but unused", lastReserved: 9, wantFence: 5, wantUsed: 5, wantPass: true},
-		{name: "all used", lastReserved: 6, passes: 1, wantFence: 6, wantUsed: 6},
+		{name: "reserved but unused", lastReserved: 9, wantFence: 5, wantUsed: 5, wantHandoff: true},
+		{name: "all used", lastReserved: 6, handoffs: 1, wantFence: 6, wantUsed: 6},
 		{name: "reservation below the first token", lastReserved: 3, wantFence: 5},
 		{name: "raised", lastReserved: 9, raiseTo: 70, wantFence: 70},
-		{name: "raised in the second turn", lastReserved: 9, passes: 1, raiseTo: 70, wantFence: 70, wantUsed: 70},
-		{name: "raised to the same token", lastReserved: 9, raiseTo: 5, wantFence: 5, wantUsed: 5, wantPass: true},
+		{name: "raised in the second turn", lastReserved: 9, handoffs: 1, raiseTo: 70, wantFence: 70, wantUsed: 70},
+		{name: "raised to the same token", lastReserved: 9, raiseTo: 5, wantFence: 5, wantUsed: 5, wantHandoff: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			queue := newHoldingQueue(t, core.Grant{Fence: 5, Last: tt.lastReserved})
-			queue.addWaiter(0, kind)
-			queue.addWaiter(0, kind)
+			queue := newHoldingQueue(t, core.Grant{Fence: 5, LastReservedFence: tt.lastReserved})
+			queue.addWaiter(0, opts)
+			queue.addWaiter(0, opts)
 
-			for range tt.passes {
-				queue.Done(0)
+			for range tt.handoffs {
+				queue.EndTurn(0)
 			}
 			if tt.raiseTo != 0 {
 				queue.Hold().Raise(tt.raiseTo, forCurrentTurn)
@@ -243,32 +243,32 @@ func TestUsedReportsLastFencingTokenUnlessRedisKnowsIt(t *testing.T) {
 
 			assert.Equal(t, queue.Hold().Fence(), tt.wantFence)
 			assert.Equal(t, queue.Hold().Used(), tt.wantUsed)
-			assert.Equal(t, queue.endTurn(0).next != nil, tt.wantPass)
+			assert.Equal(t, queue.endTurn(0).next != nil, tt.wantHandoff)
 		})
 	}
 
 	t.Run("acquired without waiting", func(t *testing.T) {
-		assert.Equal(t, core.NewHold("t1", kind, 0, core.Grant{Fence: 4}).Used(), 0)
+		assert.Equal(t, core.NewHold("t1", opts, 0, core.Grant{Fence: 4}).Used(), 0)
 	})
 }
 
-func TestHoldAcquiredWithoutWaitingPassesToWaiters(t *testing.T) {
+func TestHoldAcquiredWithoutWaitingIsHandedOffLocally(t *testing.T) {
 	queue := newQueue(t)
-	hold := core.NewHold("t1", kind, at(-100), core.Grant{Fence: 4, Last: 9, IsSubscribed: true})
+	hold := core.NewHold("t1", opts, at(-100), core.Grant{Fence: 4, LastReservedFence: 9, IsSubscribed: true})
 
-	queue.Take(0, hold)
+	queue.StartHold(0, hold)
 	assertInstant(t, hold.Lease.Until(), at(-100+validity))
 	assert.False(t, queue.IsEmpty(), "the queue has a hold")
 	assert.Equal(t, queue.Hold(), hold)
 	assert.Equal(t, hold.Fence(), 4)
 
-	waiter := queue.addWaiter(at(1), kind)
+	waiter := queue.addWaiter(at(1), opts)
 	assert.Equal(t, queue.endTurn(at(2)), turnEnd{next: waiter})
 	assert.Equal(t, hold.Fence(), 5)
 
-	queue.addWaiter(at(3), kind)
-	queue.Wanted("t1")
-	assert.Equal(t, queue.endTurn(at(maxContendedTime)), releaseAndRejoin, "the limit counts from Take")
+	queue.addWaiter(at(3), opts)
+	queue.NoteRemoteWaiter("t1")
+	assert.Equal(t, queue.endTurn(at(maxContendedTime)), releaseAndRejoin, "the limit counts from StartHold")
 	assert.Equal(t, queue.send(at(maxContendedTime)).Owner, "o1")
 }
 
@@ -324,7 +324,7 @@ func TestCallThatJoinsDuringRelease(t *testing.T) {
 	t.Run("sends its request afterward", func(t *testing.T) {
 		queue := newHoldingQueue(t, newGrant(1))
 		require.Equal(t, queue.endTurn(at(1)), releaseOnly)
-		waiter := queue.addWaiter(at(2), kind)
+		waiter := queue.addWaiter(at(2), opts)
 
 		assert.Equal(t, queue.Released(at(3), "o1", noRejoin, lateReply), askAction)
 
@@ -337,7 +337,7 @@ func TestCallThatJoinsDuringRelease(t *testing.T) {
 	t.Run("inherits the queue position of a call that left", func(t *testing.T) {
 		queue, previous, req := newReleasingQueue(t)
 		queue.removeWaiter(previous)
-		waiter := queue.addWaiter(at(12), kind)
+		waiter := queue.addWaiter(at(12), opts)
 
 		assert.Equal(t, queue.Released(at(13), "o1", req, granted(newGrant(9))).Serve, waiter)
 	})
@@ -345,7 +345,7 @@ func TestCallThatJoinsDuringRelease(t *testing.T) {
 
 func TestReleaseWithoutWaitersEmptiesQueue(t *testing.T) {
 	queue := newHoldingQueue(t, newGrant(1))
-	queue.Done(at(1))
+	queue.EndTurn(at(1))
 
 	assert.Equal(t, queue.Released(at(3), "o1", noRejoin, noReply), noAction)
 
@@ -383,8 +383,8 @@ func TestReplyToPreviousReleaseKeepsNewHold(t *testing.T) {
 		reply          core.Reply
 		wantUnanswered int
 	}{
-		{name: "granted", reply: core.Reply{Answer: core.Granted}},
-		{name: "held", reply: core.Reply{Answer: core.Held}},
+		{name: "granted", reply: core.Reply{Status: core.Granted}},
+		{name: "held", reply: core.Reply{Status: core.Held}},
 		{name: "no reply", reply: noReply, wantUnanswered: 1},
 		{name: "late", reply: lateReply},
 	} {
@@ -431,18 +431,18 @@ func TestEventDuringReleaseCausesPollAfterward(t *testing.T) {
 		queue, waiter, req := newReleasingQueue(t)
 		queue.removeWaiter(waiter)
 		queue.handOff(at(12), "o2", newGrant(50))
-		queue.addWaiter(at(13), kind)
+		queue.addWaiter(at(13), opts)
 
 		assert.Equal(t, queue.Released(at(14), "o1", req, held), askAction)
 	})
 
 	t.Run("not if the event was for the previous owner", func(t *testing.T) {
 		queue := newQueue(t)
-		holder, req := queue.addFirstWaiter(0, kind)
+		holder, req := queue.addFirstWaiter(0, opts)
 		queue.Resume()
 		queue.grant(at(1), req, holder, singleTurnGrant)
-		queue.addWaiter(at(2), kind)
-		queue.Done(at(3))
+		queue.addWaiter(at(2), opts)
+		queue.EndTurn(at(3))
 
 		assert.Equal(t, queue.Released(at(4), "o1", queue.send(at(3)), held), noAction)
 	})
@@ -451,7 +451,7 @@ func TestEventDuringReleaseCausesPollAfterward(t *testing.T) {
 func TestLostHold(t *testing.T) {
 	t.Run("makes the next call request the lock", func(t *testing.T) {
 		queue := newHoldingQueue(t, newGrant(1))
-		waiter := queue.addWaiter(0, kind)
+		waiter := queue.addWaiter(0, opts)
 		lost := queue.Hold()
 		assert.Equal(t, queue.Lost(at(5), nil), noAction)
 
@@ -462,7 +462,7 @@ func TestLostHold(t *testing.T) {
 
 		// Further events for the lost hold have no effect.
 		assert.Equal(t, queue.Lost(at(901), lost), noAction)
-		queue.assertIgnored(queue.Granted(at(902), "o1", newGrant(1)))
+		queue.assertIgnored(queue.HandleHandoff(at(902), "o1", newGrant(1)))
 		queue.grant(at(903), req, waiter, newGrant(9))
 		assert.Equal(t, queue.Lost(at(904), lost), noAction)
 		assert.NotEqual(t, queue.Hold(), nil, "the next hold must remain")
@@ -487,25 +487,25 @@ func TestReleasedOwnerCannotRegainLockFromStaleHandoff(t *testing.T) {
 	queue := newHoldingQueue(t, newGrant(1))
 	require.Equal(t, queue.endTurn(at(1)), releaseOnly)
 	queue.Released(at(2), "o1", noRejoin, core.Reply{})
-	queue.Take(at(3), core.NewHold("t1", kind, at(3), newGrant(2)))
-	queue.addWaiter(at(4), kind)
+	queue.StartHold(at(3), core.NewHold("t1", opts, at(3), newGrant(2)))
+	queue.addWaiter(at(4), opts)
 
-	queue.assertIgnored(queue.Granted(at(5), "o1", newGrant(1)))
+	queue.assertIgnored(queue.HandleHandoff(at(5), "o1", newGrant(1)))
 }
 
-func TestTimeLimitForPassesStartsAtTake(t *testing.T) {
-	const taken = 5000
+func TestTimeLimitForLocalHandoffsCountsFromStartHold(t *testing.T) {
+	const started = 5000
 	queue := newQueue(t)
-	queue.Take(at(taken), core.NewHold("t1", kind, at(taken), newGrant(1)))
-	waiter := queue.addWaiter(at(taken), kind)
+	queue.StartHold(at(started), core.NewHold("t1", opts, at(started), newGrant(1)))
+	waiter := queue.addWaiter(at(started), opts)
 
-	assert.Equal(t, queue.endTurn(at(taken+1)), turnEnd{next: waiter})
+	assert.Equal(t, queue.endTurn(at(started+1)), turnEnd{next: waiter})
 }
 
-func TestHoldDoesNotPassWhileWriteMayRun(t *testing.T) {
+func TestNoLocalHandoffWhileWriteMayRun(t *testing.T) {
 	queue := newHoldingQueue(t, newGrant(1))
-	second := queue.addWaiter(at(1), kind)
-	queue.addWaiter(at(1), kind)
+	second := queue.addWaiter(at(1), opts)
+	queue.addWaiter(at(1), opts)
 
 	queue.Hold().BeginWrite()
 	queue.Hold().EndWrite()
@@ -516,34 +516,34 @@ func TestHoldDoesNotPassWhileWriteMayRun(t *testing.T) {
 }
 
 // Redis never shortens a TTL, so after a crash the lock would outlast the TTL that the next call chose.
-func TestHoldDoesNotPassOnceItHasHadLongerTTL(t *testing.T) {
+func TestNoLocalHandoffOnceHoldHasHadLongerTTL(t *testing.T) {
 	for name, tt := range map[string]struct {
-		changes  []core.Terms
-		wantPass bool
+		changes     []core.Terms
+		wantHandoff bool
 	}{
-		"unchanged":            {changes: []core.Terms{terms}, wantPass: true},
+		"unchanged":            {changes: []core.Terms{terms}, wantHandoff: true},
 		"extended":             {changes: []core.Terms{longTerms}},
 		"restored":             {changes: []core.Terms{longTerms, terms}},
 		"restored and renewed": {changes: []core.Terms{longTerms, terms, terms}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			queue := newHoldingQueue(t, newGrant(1))
-			waiter := queue.addWaiter(at(1), kind)
+			waiter := queue.addWaiter(at(1), opts)
 
 			for _, change := range tt.changes {
 				queue.Hold().ChangeTerms(change)
 			}
 
-			assert.Equal(t, queue.endTurn(at(2)).next == waiter, tt.wantPass)
+			assert.Equal(t, queue.endTurn(at(2)).next == waiter, tt.wantHandoff)
 		})
 	}
 }
 
-func TestTokenRaisedForEarlierTurnEndsPassesAndIsNotReused(t *testing.T) {
+func TestTokenRaisedForEarlierTurnEndsLocalHandoffsAndIsNotReused(t *testing.T) {
 	const raised = 100_000
 	queue := newHoldingQueue(t, newGrant(1))
-	second := queue.addWaiter(at(1), kind)
-	queue.addWaiter(at(1), kind)
+	second := queue.addWaiter(at(1), opts)
+	queue.addWaiter(at(1), opts)
 	require.Equal(t, queue.endTurn(at(2)), turnEnd{next: second})
 
 	const isForCurrentTurn = false

@@ -24,7 +24,7 @@ const firstRenewRetry = 20 * time.Millisecond
 // renewRetryPause returns the backoff before a renewal is retried. It doubles with each failure, but shrinks again when
 // the lease is about to end, because a failover may complete just in time.
 func renewRetryPause(ttl, left time.Duration, failures int) time.Duration {
-	ttl = min(ttl, waitTTL)
+	ttl = min(ttl, timeoutTTLCap)
 	doubled := backoff(failures, firstRenewRetry, ttl/10)
 	return min(doubled, max(left/4, ttl/20, firstRenewRetry))
 }
@@ -63,15 +63,15 @@ const (
 const (
 	// maxRequestTime bounds one request. The TTL bounds it too, because a grant that arrives after its validity is useless.
 	maxRequestTime = 3 * time.Second
-	// RequestFirst bounds the first request of a wait. It is short because a caller that gives up has to wait for it.
-	RequestFirst = 500 * time.Millisecond
+	// FirstRequestTimeout bounds the first request of a wait. It is short because a caller that gives up has to wait for it.
+	FirstRequestTimeout = 500 * time.Millisecond
 )
 
-// waitTTL caps the timeouts and delays that are a fraction of the TTL: a lock with a longer TTL uses this one for them.
-const waitTTL = 10 * time.Second
+// timeoutTTLCap caps the timeouts and delays that are a fraction of the TTL: a lock with a longer TTL uses this one for them.
+const timeoutTTLCap = 10 * time.Second
 
-// MaxRetry is the maximum time that a call on a lease retries: as long as a lease with a TTL of waitTTL can last.
-const MaxRetry = waitTTL - waitTTL/10
+// MaxRetry is the maximum time that a call on a lease retries: as long as a lease with a TTL of timeoutTTLCap can last.
+const MaxRetry = timeoutTTLCap - timeoutTTLCap/10
 
 // MaxLabelBytes is the maximum length of a process's label.
 const MaxLabelBytes = 256

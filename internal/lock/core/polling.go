@@ -27,13 +27,13 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 		poll = min(poll, unsubscribedPoll)
 	}
 
-	poll = p.spread(poll * time.Duration(min(1+r.Before/waitersPerSlowdown, maxSlowdown)))
+	poll = p.spread(poll * time.Duration(min(1+r.WaitersAhead/waitersPerSlowdown, maxSlowdown)))
 	if r.Left < 0 { // the holder's key has no TTL
 		return poll
 	}
 
-	// After an expiry, waiters poll in queue order: each adds a short delay for each of the r.Before waiters ahead.
-	return min(r.Left+pastExpiry+time.Duration(r.Before)*perPosition, poll)
+	// After an expiry, waiters poll in queue order: each adds a short delay for every waiter ahead of it.
+	return min(r.Left+pastExpiry+time.Duration(r.WaitersAhead)*perPosition, poll)
 }
 
 func (p *pace) afterFailure() time.Duration {

@@ -29,7 +29,7 @@ const (
 
 // ReleaseGrace is the time allowed for a release even if its caller has none left: enough for a second request if the
 // first hits a dead connection.
-const ReleaseGrace = releaseTimeout + RequestFirst
+const ReleaseGrace = releaseTimeout + FirstRequestTimeout
 
 // A Release releases a lock, and retries after failures. If a retry finds that the owner does not hold the lock, an
 // earlier request that got no reply is assumed to have released it.

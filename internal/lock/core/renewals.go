@@ -13,9 +13,9 @@ type End uint8
 const (
 	NotEnded       End = iota
 	Expired            // validity ended: no renewal was confirmed in time
-	Taken              // the server reported that the key is gone or has another owner
+	OwnerLost          // the server reported that the key is gone or has another owner
 	MaxHoldReached     // the caller's maximum hold time has elapsed
-	Withdrawn          // released, or closed with its client
+	Untracked          // released, or closed with its client
 )
 
 // An Outcome is the result of one renewal.
@@ -27,32 +27,32 @@ const (
 	Unsure          // no reply, or an error: the lease may or may not have been renewed
 )
 
-// A Lease tracks how long a process may rely on a hold without contacting the server. It belongs to one Keeper.
-type Lease struct {
+// A LeaseState tracks how long a process may rely on a hold without contacting the server. It belongs to one Watchdog.
+type LeaseState struct {
 	Holder any // the root package's object for this hold
 
-	terms      Terms
-	interval   time.Duration // from the grant to the first renewal
-	proven     Instant       // the end of validity according to the server's replies
-	maxHoldEnd Instant       // when the turn reaches its maximum hold time
-	until      Instant       // the end of validity: the earlier of the two
-	due        Instant       // next renewal; Never while one is in flight
-	failures   int           // consecutive renewals without a usable reply
-	end        End
-	at         int // position in the heap; -1 outside
+	terms          Terms
+	interval       time.Duration // from the grant to the first renewal
+	confirmedUntil Instant       // the end of validity according to the server's replies
+	maxHoldEnd     Instant       // when the turn reaches its maximum hold time
+	until          Instant       // the end of validity: the earlier of the two
+	due            Instant       // next renewal; Never while one is in flight
+	failures       int           // consecutive renewals without a usable reply
+	end            End
+	at             int // position in the heap; -1 outside
 }
 
-// NewLease describes a hold that was granted after sent. Renewals request terms.
-func NewLease(terms, granted Terms, sent Instant) Lease {
-	l := Lease{terms: terms, interval: granted.renewInterval(), maxHoldEnd: Never, at: -1}
-	l.proven = granted.Until(sent)
-	l.until = l.proven
+// NewLeaseState describes a hold that was granted after sent. Renewals request terms.
+func NewLeaseState(terms, granted Terms, sent Instant) LeaseState {
+	l := LeaseState{terms: terms, interval: granted.renewInterval(), maxHoldEnd: Never, at: -1}
+	l.confirmedUntil = granted.Until(sent)
+	l.until = l.confirmedUntil
 	l.due = sent.Add(l.interval)
 	return l
 }
 
-// Limit limits the current turn: validity ends with it. 0 is no limit.
-func (l *Lease) Limit(now Instant, longest time.Duration) {
+// SetMaxHold ends this turn's validity within longest, despite renewals. Zero removes the limit.
+func (l *LeaseState) SetMaxHold(now Instant, longest time.Duration) {
 	if l.maxHoldEnd == Never && longest == 0 {
 		return
 	}
@@ -62,7 +62,7 @@ func (l *Lease) Limit(now Instant, longest time.Duration) {
 		l.maxHoldEnd = now.Add(longest)
 	}
 
-	l.until = min(l.proven, l.maxHoldEnd)
+	l.until = min(l.confirmedUntil, l.maxHoldEnd)
 	switch {
 	case l.until == l.maxHoldEnd:
 		l.due = Never // a renewal can't extend the validity
@@ -72,14 +72,14 @@ func (l *Lease) Limit(now Instant, longest time.Duration) {
 }
 
 // Until returns when validity ends unless a renewal succeeds.
-func (l *Lease) Until() Instant { return l.until }
+func (l *LeaseState) Until() Instant { return l.until }
 
 // Terms returns the terms of the lease.
-func (l *Lease) Terms() Terms { return l.terms }
+func (l *LeaseState) Terms() Terms { return l.terms }
 
 // RenewalTerms returns the terms for a renewal sent now. They keep the key no longer than the turn's limit plus the
 // margin with which the turn began. marginOf returns the margin that a TTL needs.
-func (l *Lease) RenewalTerms(now Instant, margin time.Duration, marginOf func(ttl time.Duration) time.Duration) Terms {
+func (l *LeaseState) RenewalTerms(now Instant, margin time.Duration, marginOf func(ttl time.Duration) time.Duration) Terms {
 	left := max(l.maxHoldEnd.Sub(now), 0)
 	if left >= l.terms.TTL-margin {
 		return l.terms
@@ -90,24 +90,24 @@ func (l *Lease) RenewalTerms(now Instant, margin time.Duration, marginOf func(tt
 }
 
 // KeyLife estimates how much longer the server may keep the key. A renewal that got no reply may have run.
-func (l *Lease) KeyLife(now Instant) time.Duration {
-	return max(l.terms.TTL, l.proven.Sub(now)+l.terms.Margin)
+func (l *LeaseState) KeyLife(now Instant) time.Duration {
+	return max(l.terms.TTL, l.confirmedUntil.Sub(now)+l.terms.Margin)
 }
 
-// IsOverdue reports whether the last renewal got no usable reply.
-func (l *Lease) IsOverdue() bool { return l.failures > 0 }
+// LastRenewalFailed reports whether the last renewal got no usable reply.
+func (l *LeaseState) LastRenewalFailed() bool { return l.failures > 0 }
 
 // End returns why the lease is over, or NotEnded.
-func (l *Lease) End() End { return l.end }
+func (l *LeaseState) End() End { return l.end }
 
 // Deadline returns when a renewal sent now times out: early enough for a retry on another connection, and never after
 // validity ends. With a long TTL, retries get more time, in case the server is slow.
-func (l *Lease) Deadline(now Instant) Instant {
-	return l.DeadlineWithin(now, backoff(l.failures, RenewTimeout(waitTTL), MaxRetry))
+func (l *LeaseState) Deadline(now Instant) Instant {
+	return l.DeadlineWithin(now, backoff(l.failures, RenewTimeout(timeoutTTLCap), MaxRetry))
 }
 
 // DeadlineWithin is like Deadline, with the timeout capped at longest regardless of the TTL.
-func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
+func (l *LeaseState) DeadlineWithin(now Instant, longest time.Duration) Instant {
 	wait := min(longest, RenewTimeout(l.terms.TTL))
 	left := l.until.Sub(now)
 	if left > wait {
@@ -119,7 +119,7 @@ func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
 
 // nextRenewal is a third of the TTL after the last success, or slightly earlier, so that two more attempts fit. A
 // renewal that can no longer extend the validity is skipped.
-func (l *Lease) nextRenewal(asked Terms, sent Instant, early float64) Instant {
+func (l *LeaseState) nextRenewal(asked Terms, sent Instant, early float64) Instant {
 	if l.until == l.maxHoldEnd {
 		return Never
 	}
@@ -127,9 +127,9 @@ func (l *Lease) nextRenewal(asked Terms, sent Instant, early float64) Instant {
 	return sent.Add(time.Duration(float64(asked.renewInterval()) * (1 - early)))
 }
 
-// next returns when the keeper must check this lease again.
-func (l *Lease) next() Instant { return min(l.until, l.due) }
-func (l *Lease) spot() *int    { return &l.at }
+// next returns when the watchdog must check this lease again.
+func (l *LeaseState) next() Instant { return min(l.until, l.due) }
+func (l *LeaseState) spot() *int    { return &l.at }
 
 // Batch is how many renewals share a request: few enough that the server is not held
 // up for more than about half a millisecond.
@@ -141,110 +141,110 @@ const (
 	early      = 0.1
 )
 
-// A Keeper decides when each of a client's leases is renewed and when its validity ends, and when each of its wait
+// A Watchdog decides when each of a client's leases is renewed and when its validity ends, and when each of its wait
 // queues polls. The zero value is ready to use.
-type Keeper struct {
-	leases      heap[*Lease]
+type Watchdog struct {
+	leases      heap[*LeaseState]
 	queues      heap[*WaitQueue]
 	check       time.Duration // at most half of the smallest margin
 	ticks       int           // since check was computed
-	hasNewLease bool          // a lease was added since the last call to Rest
+	hasNewLease bool          // a lease was added since the last call to PlanSleep
 	jitter      float64       // in [0, 1)
 }
 
 // Len returns how many leases are kept.
-func (k *Keeper) Len() int { return len(k.leases) }
+func (w *Watchdog) Len() int { return len(w.leases) }
 
-// Leases returns the leases that are kept.
-func (k *Keeper) Leases() []*Lease {
-	var all []*Lease
-	for _, n := range k.leases {
+// Leases returns the leases that are tracked.
+func (w *Watchdog) Leases() []*LeaseState {
+	var all []*LeaseState
+	for _, n := range w.leases {
 		all = append(all, n.x)
 	}
 
 	return all
 }
 
-// Hold starts keeping a lease.
-func (k *Keeper) Hold(l *Lease) {
-	if half := l.terms.Margin / 2; len(k.leases) == 0 || half < k.check {
-		k.check = half
+// Track starts tracking a lease.
+func (w *Watchdog) Track(l *LeaseState) {
+	if half := l.terms.Margin / 2; len(w.leases) == 0 || half < w.check {
+		w.check = half
 	}
 
 	if l.due != Never {
-		l.due = l.due.Add(-time.Duration(float64(l.interval) * earlyFirst * k.spread()))
+		l.due = l.due.Add(-time.Duration(float64(l.interval) * earlyFirst * w.spread()))
 	}
 
-	k.leases.add(l)
-	k.hasNewLease = true
+	w.leases.add(l)
+	w.hasNewLease = true
 }
 
-// Limit limits the current turn of a lease that is kept, see Lease.Limit.
-func (k *Keeper) Limit(l *Lease, now Instant, longest time.Duration) {
-	l.Limit(now, longest)
-	k.leases.fix(l.at)
+// SetMaxHold is [LeaseState.SetMaxHold] for a tracked lease.
+func (w *Watchdog) SetMaxHold(l *LeaseState, now Instant, longest time.Duration) {
+	l.SetMaxHold(now, longest)
+	w.leases.fix(l.at)
 }
 
 // Watch updates the time at which a queue is due.
-func (k *Keeper) Watch(l *WaitQueue) {
+func (w *Watchdog) Watch(l *WaitQueue) {
 	switch due := l.Due(); {
 	case due == Never:
-		k.queues.remove(l)
+		w.queues.remove(l)
 	case l.heapIndex < 0:
-		k.queues.add(l)
+		w.queues.add(l)
 	default:
-		k.queues.fix(l.heapIndex)
+		w.queues.fix(l.heapIndex)
 	}
 }
 
-// Drop stops keeping a lease that was released or closed. The reply to an in-flight renewal is ignored, and does not
+// Untrack stops tracking a lease that was released or closed. The reply to an in-flight renewal is ignored, and does not
 // count as a lost lease.
-func (k *Keeper) Drop(l *Lease) { k.finish(l, Withdrawn) }
+func (w *Watchdog) Untrack(l *LeaseState) { w.finish(l, Untracked) }
 
 // Wake returns the latest time at which Tick must be called. Leases are checked every half margin even when nothing is
 // due: timers don't run while the machine is suspended, and a machine that resumes before the key expires must also
 // notice before it expires.
-func (k *Keeper) Wake(now Instant) Instant {
+func (w *Watchdog) Wake(now Instant) Instant {
 	wake := Never
-	if len(k.queues) > 0 {
-		wake = k.queues[0].at
+	if len(w.queues) > 0 {
+		wake = w.queues[0].at
 	}
 
-	if len(k.leases) > 0 {
-		wake = min(wake, k.leases[0].at, now.Add(max(k.check, time.Millisecond)))
+	if len(w.leases) > 0 {
+		wake = min(wake, w.leases[0].at, now.Add(max(w.check, time.Millisecond)))
 	}
 
 	return wake
 }
 
-// Rest is like Wake, for a caller that is about to sleep. If leases were added and removed since the last call, another
+// PlanSleep is like Wake, for a caller that is about to sleep. If leases were added and removed since the last call, another
 // is likely to be acquired and released soon. A caller that slept indefinitely would have to be woken for each one, so
-// Rest schedules one wakeup as if a lease were still kept.
-func (k *Keeper) Rest(now Instant) Instant {
-	hasNewLease := k.hasNewLease
-	k.hasNewLease = false
-	if wake := k.Wake(now); wake != Never || !hasNewLease {
+// PlanSleep schedules one wakeup as if a lease were still tracked.
+func (w *Watchdog) PlanSleep(now Instant) Instant {
+	hasNewLease := w.hasNewLease
+	w.hasNewLease = false
+	if wake := w.Wake(now); wake != Never || !hasNewLease {
 		return wake
 	}
 
-	return now.Add(max(k.check, time.Millisecond))
+	return now.Add(max(w.check, time.Millisecond))
 }
 
 // Tick returns the leases that must be renewed, and those that have ended at now. If one is due, those due within a
 // twentieth of their TTL join its batch until the request is full. A lease whose renewal failed keeps its backoff.
-func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
-	defer k.relax()
+func (w *Watchdog) Tick(now Instant) (renew, ended []*LeaseState) {
+	defer w.relax()
 
-	for len(k.leases) > 0 {
-		l := k.leases[0].x
+	for len(w.leases) > 0 {
+		l := w.leases[0].x
 		hasRoom := len(renew)%Batch != 0 // in a request that is sent anyway
 		ridesAlong := hasRoom && l.failures == 0 && l.due <= now.Add(l.terms.TTL/20)
 		switch {
-		case k.expire(l, now):
+		case w.expire(l, now):
 			ended = append(ended, l)
 		case l.due <= now, ridesAlong:
 			l.due = Never
-			k.leases.fix(0)
+			w.leases.fix(0)
 			renew = append(renew, l)
 		default:
 			return renew, ended
@@ -255,46 +255,46 @@ func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
 }
 
 // DueQueue returns a wait queue that is due to poll at now, and stops watching it. It returns nil if there is none.
-func (k *Keeper) DueQueue(now Instant) *WaitQueue {
-	if len(k.queues) == 0 || k.queues[0].at > now {
+func (w *Watchdog) DueQueue(now Instant) *WaitQueue {
+	if len(w.queues) == 0 || w.queues[0].at > now {
 		return nil
 	}
 
-	l := k.queues[0].x
-	k.queues.remove(l)
+	l := w.queues[0].x
+	w.queues.remove(l)
 	return l
 }
 
 // spread returns numbers in [0, 1), evenly distributed across calls, or 0 while there are so few leases that one request
 // can renew them all.
-func (k *Keeper) spread() float64 {
-	if len(k.leases) < Batch {
+func (w *Watchdog) spread() float64 {
+	if len(w.leases) < Batch {
 		return 0
 	}
 
-	k.jitter = golden(k.jitter)
-	return k.jitter
+	w.jitter = golden(w.jitter)
+	return w.jitter
 }
 
-// relax recomputes check, rarely enough that the cost is negligible. Otherwise one short lease would make the keeper
+// relax recomputes check, rarely enough that the cost is negligible. Otherwise one short lease would make the watchdog
 // check frequently forever.
-func (k *Keeper) relax() {
-	k.ticks++
-	if k.ticks <= len(k.leases) || len(k.leases) == 0 {
+func (w *Watchdog) relax() {
+	w.ticks++
+	if w.ticks <= len(w.leases) || len(w.leases) == 0 {
 		return
 	}
 
-	k.ticks = 0
-	k.check = k.leases[0].x.terms.Margin / 2
-	for _, n := range k.leases {
-		k.check = min(k.check, n.x.terms.Margin/2)
+	w.ticks = 0
+	w.check = w.leases[0].x.terms.Margin / 2
+	for _, n := range w.leases {
+		w.check = min(w.check, n.x.terms.Margin/2)
 	}
 }
 
 // Expire ends the lease if its validity is over at now, and reports whether it has ended, now or earlier. Call it before
 // relying on a lease, because a timer can be late.
-func (k *Keeper) Expire(l *Lease, now Instant) bool {
-	return l.end != NotEnded || k.expire(l, now)
+func (w *Watchdog) Expire(l *LeaseState, now Instant) bool {
+	return l.end != NotEnded || w.expire(l, now)
 }
 
 // Renewal handles the outcome of a renewal that was sent at sent with the terms asked. It returns why the lease ended,
@@ -304,40 +304,40 @@ func (k *Keeper) Expire(l *Lease, now Instant) bool {
 // never revived, and a later Change does not extend what the server granted. A success never shortens validity, because
 // the server never shortens the key's TTL (see renew.lua), in whatever order requests run. Without a reply, the validity
 // is unchanged, and the renewal is retried soon.
-func (k *Keeper) Renewal(l *Lease, asked Terms, sent, now Instant, outcome Outcome) End {
+func (w *Watchdog) Renewal(l *LeaseState, asked Terms, sent, now Instant, outcome Outcome) End {
 	switch {
 	case l.end != NotEnded:
 		return l.end
 	case outcome == NotOurs:
-		return k.Taken(l)
-	case k.expire(l, now):
+		return w.MarkOwnerLost(l)
+	case w.expire(l, now):
 		return l.end
 	case outcome == Renewed:
 		l.failures = 0
-		l.proven = max(l.proven, asked.Until(sent))
-		l.until = min(l.proven, l.maxHoldEnd)
-		l.due = max(l.nextRenewal(asked, sent, early*k.spread()), now)
+		l.confirmedUntil = max(l.confirmedUntil, asked.Until(sent))
+		l.until = min(l.confirmedUntil, l.maxHoldEnd)
+		l.due = max(l.nextRenewal(asked, sent, early*w.spread()), now)
 	default:
 		pause := renewRetryPause(l.terms.TTL, l.until.Sub(now), l.failures)
 		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // waiting for the reply counts as backoff
 		l.failures++
 	}
 
-	k.leases.fix(l.at)
+	w.leases.fix(l.at)
 	return NotEnded
 }
 
 // Change sets the terms for future renewals. Validity does not change until one succeeds.
-func (k *Keeper) Change(l *Lease, terms Terms) {
+func (w *Watchdog) Change(l *LeaseState, terms Terms) {
 	l.terms = terms
-	k.check = min(k.check, terms.Margin/2)
+	w.check = min(w.check, terms.Margin/2)
 }
 
-// Taken handles a reply that the key is gone or has another owner. It returns why the lease ended.
-func (k *Keeper) Taken(l *Lease) End { return k.finish(l, Taken) }
+// MarkOwnerLost handles a reply that the key is gone or has another owner. It returns why the lease ended.
+func (w *Watchdog) MarkOwnerLost(l *LeaseState) End { return w.finish(l, OwnerLost) }
 
 // expire ends the lease if its validity is over.
-func (k *Keeper) expire(l *Lease, now Instant) bool {
+func (w *Watchdog) expire(l *LeaseState, now Instant) bool {
 	if now < l.until {
 		return false
 	}
@@ -347,15 +347,15 @@ func (k *Keeper) expire(l *Lease, now Instant) bool {
 		end = MaxHoldReached
 	}
 
-	k.finish(l, end)
+	w.finish(l, end)
 	return true
 }
 
 // finish removes the lease from the heap and records the reason, unless it has already ended.
-func (k *Keeper) finish(l *Lease, end End) End {
+func (w *Watchdog) finish(l *LeaseState, end End) End {
 	if l.end == NotEnded {
 		l.end = end
-		k.leases.remove(l)
+		w.leases.remove(l)
 	}
 
 	return l.end

@@ -38,13 +38,13 @@ func (s *Shutdown) Renews(now Instant) bool {
 
 // WorkDeadline returns when the work under a lease has used up its margin. The margin starts when the work is canceled:
 // at the shutdown, or at the end of the lease if that came first.
-func (s *Shutdown) WorkDeadline(l *Lease, margin time.Duration) Instant {
+func (s *Shutdown) WorkDeadline(l *LeaseState, margin time.Duration) Instant {
 	return min(s.began, l.Until()).Add(margin)
 }
 
 // DrainDeadline returns how long the caller's deadline lets work keep its lock, leaving time for the release. Without a
 // deadline, or if the lease had already ended, it returns the start of the shutdown.
-func (s *Shutdown) DrainDeadline(l *Lease) Instant {
+func (s *Shutdown) DrainDeadline(l *LeaseState) Instant {
 	if s.deadline == Never || l.Until() <= s.began {
 		return s.began
 	}

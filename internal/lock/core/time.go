@@ -42,12 +42,12 @@ func (t Terms) renewInterval() time.Duration { return min(RenewInterval(t.TTL), 
 
 // Limited returns the terms of a lock with WithMaxHold; 0 means no limit. If the holder dies, only the TTL frees the
 // lock, so a long TTL is reduced to what the hold needs: maxHold, the margin, and the time for a slow reply, since
-// maxHold counts from the reply. A TTL of up to waitTTL (10 s) frees the lock soon anyway, and is unchanged.
+// maxHold counts from the reply. A TTL of up to timeoutTTLCap (10 s) frees the lock soon anyway, and is unchanged.
 //
-// Calls within a process pass a lock to each other only if their Terms are equal. Rounding to seconds makes the Terms
+// Calls within a process hand a lock to each other only if their Terms are equal. Rounding to seconds makes the Terms
 // equal for similar limits.
 func (t Terms) Limited(maxHold time.Duration) Terms {
-	if maxHold > 0 && maxHold < t.TTL && t.TTL > waitTTL {
+	if maxHold > 0 && maxHold < t.TTL && t.TTL > timeoutTTLCap {
 		t.TTL = min(t.TTL, (maxHold + maxRequestTime + t.Margin).Round(time.Second))
 	}
 

@@ -2,34 +2,34 @@ package core
 
 import "time"
 
-// An Answer classifies the result of one request.
-type Answer uint8
+// A ReplyStatus classifies the result of one request.
+type ReplyStatus uint8
 
 const (
-	Granted  Answer = iota
-	Held            // the lock has another holder, for Reply.Left
-	Late            // the server ran the request after its deadline and rejected it
-	Trouble         // an error reply of class Transient
-	Rejected        // an error reply of class Refused, or the queue is full
-	NoAnswer        // no reply: the request may have run, may still run, or neither
-	Unsent          // the request has never left the process
+	Granted        ReplyStatus = iota
+	Held                       // the lock has another holder, for Reply.Left
+	Late                       // the server ran the request after its deadline and rejected it
+	TransientError             // an error reply of class Transient
+	Rejected                   // an error reply of class Refused, or the queue is full
+	NoAnswer                   // no reply: the request may have run, may still run, or neither
+	Unsent                     // the request has never left the process
 )
 
 // IsFailure reports whether the server could not serve the request.
-func (a Answer) IsFailure() bool { return a == Trouble || a == NoAnswer || a == Unsent }
+func (s ReplyStatus) IsFailure() bool { return s == TransientError || s == NoAnswer || s == Unsent }
 
 // A Reply is the result of one request, with its details.
 type Reply struct {
-	Answer         Answer
+	Status         ReplyStatus
 	Grant          Grant         // Granted
 	Left           time.Duration // Held: until the holder's key expires; negative: it does not
-	Before         int           // Held: the number of waiters ahead of this owner
+	WaitersAhead   int           // Held: the number of waiters ahead of this owner
 	Server         int64         // Held: the server's time in us
 	Fence          uint64        // Held: the holder's fencing token; 0 for a foreign holder
 	IsUnsubscribed bool          // Held: there is no live subscription
-	NoEffect       bool          // Trouble, Rejected, Unsent: proof that nothing was written
+	NoEffect       bool          // TransientError, Rejected, Unsent: proof that nothing was written
 	Panicked       bool          // NoAnswer: the Redis client panicked, which waiting can't fix
-	Stale          bool          // Trouble, NoAnswer, Unsent: the connection leads to a replica, or was closed
+	StaleConn      bool          // TransientError, NoAnswer, Unsent: the connection leads to a replica, or was closed
 }
 
 // A Do is the next step of a try.
@@ -69,7 +69,7 @@ func NewTry(terms Terms, now, until Instant) Try {
 // Deadline returns when a request sent now times out. Each request gets more time than the previous one, because the
 // network may be slow, and leaves time for a retry.
 func (t *Try) Deadline(now Instant) Instant {
-	deadline := now.Add(time.Duration(1+t.unanswered.Count) * RequestFirst)
+	deadline := now.Add(time.Duration(1+t.unanswered.Count) * FirstRequestTimeout)
 	if t.until.Sub(deadline) < minSilence {
 		return t.until
 	}
@@ -93,12 +93,12 @@ func (t *Try) Unanswered() Unanswered { return t.unanswered }
 // Replied handles the result of a request that was sent at sent. If the attempt ends without the lock, undo reports that
 // its requests may have acquired it, or still may, so it must be released in the background.
 func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
-	if r.Answer != NoAnswer {
+	if r.Status != NoAnswer {
 		t.unanswered.answered()
 	}
 
 	undo = t.unanswered.Count > 0
-	wasSilent := (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= minSilence
+	wasSilent := (r.Status == NoAnswer || r.Status == Unsent) && !r.Panicked && now.Sub(sent) >= minSilence
 	switch {
 	case wasSilent:
 		if t.until.Sub(now) >= minSilence {
@@ -106,7 +106,7 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		}
 
 		return Fail, undo
-	case r.Answer == Late || r.Stale:
+	case r.Status == Late || r.StaleConn:
 		// Either the estimate of the server's clock was wrong and has just been corrected, or the connection predates a
 		// failover and the Redis client will now use another.
 		if t.quickRetries++; t.quickRetries <= maxQuickRetries {
@@ -116,7 +116,7 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		return Fail, undo
 	}
 
-	switch r.Answer {
+	switch r.Status {
 	case Granted:
 		if now < t.terms.Until(sent) {
 			return Obtained, false

@@ -10,10 +10,10 @@ import (
 )
 
 func TestTryHandlesEachReply(t *testing.T) {
-	grant := core.Reply{Answer: core.Granted}
-	fromReplica := core.Reply{Answer: core.Trouble, NoEffect: true, Stale: true}
-	connectionClosed := core.Reply{Answer: core.NoAnswer, Stale: true}
-	panicked := core.Reply{Answer: core.NoAnswer, Panicked: true}
+	grant := core.Reply{Status: core.Granted}
+	fromReplica := core.Reply{Status: core.TransientError, NoEffect: true, StaleConn: true}
+	connectionClosed := core.Reply{Status: core.NoAnswer, StaleConn: true}
+	panicked := core.Reply{Status: core.NoAnswer, Panicked: true}
 	const now = 10
 	for _, tt := range []struct {
 		name     string
@@ -86,13 +86,13 @@ func TestTryTimeoutsGrowAndLeaveTimeForRetry(t *testing.T) {
 func TestTryRemembersUnansweredRequests(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
-		answer   core.Answer
+		status   core.ReplyStatus
 		want     core.Do
 		wantUndo bool
 	}{
-		{name: "granted", answer: core.Granted, want: core.Obtained},
-		{name: "held", answer: core.Held, want: core.Fail, wantUndo: true},
-		{name: "rejected", answer: core.Rejected, want: core.Fail, wantUndo: true},
+		{name: "granted", status: core.Granted, want: core.Obtained},
+		{name: "held", status: core.Held, want: core.Fail, wantUndo: true},
+		{name: "rejected", status: core.Rejected, want: core.Fail, wantUndo: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			try := core.NewTry(terms, 0, core.Never)
@@ -100,7 +100,7 @@ func TestTryRemembersUnansweredRequests(t *testing.T) {
 			try.Replied(at(500), 0, noReply)
 			try.Asked(notAfter)
 
-			next, undo := try.Replied(at(510), at(500), core.Reply{Answer: tt.answer, NoEffect: true})
+			next, undo := try.Replied(at(510), at(500), core.Reply{Status: tt.status, NoEffect: true})
 
 			assert.Equal(t, next, tt.want)
 			assert.Equal(t, undo, tt.wantUndo)

@@ -16,7 +16,7 @@ func unansweredUntil(count int, millis int64) core.Unanswered {
 
 func TestUnansweredRequestsAreCountedUntilOwnerIsDropped(t *testing.T) {
 	queue := newQueue(t)
-	waiter, req := queue.addFirstWaiter(0, kind)
+	waiter, req := queue.addFirstWaiter(0, opts)
 	queue.reply(at(100), req, noReply)
 	queue.reply(at(140), queue.poll(at(130)), transientError)
 	queue.reply(at(170), queue.poll(at(160)), noReply)
@@ -35,7 +35,7 @@ func TestUnansweredRequestsHaveNoTimeLimitIfOneHasNone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := &core.Waiter{Kind: kind}
+			waiter := &core.Waiter{Options: opts}
 			queue.Join(0, waiter)
 			for i, now := range []core.Instant{0, at(100)} {
 				queue.reply(now, queue.sendWithLimit(now, limits[i]), noReply)
@@ -62,7 +62,7 @@ func TestUnansweredRequestsKeepLatestTimeLimit(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := &core.Waiter{Kind: kind}
+			waiter := &core.Waiter{Options: opts}
 			queue.Join(0, waiter)
 			queue.reply(at(1), queue.sendWithLimit(0, tt.firstLimit), noReply)
 			queue.Resume()
@@ -79,7 +79,7 @@ func TestUnansweredRequestsKeepLatestTimeLimit(t *testing.T) {
 // The deleted lock may have come from a handoff, so it doesn't prove that the poll has run.
 func TestUndoContinuesAfterDeleteIfPollIsUnanswered(t *testing.T) {
 	queue := newQueue(t)
-	waiter := queue.waitInRedis(kind)
+	waiter := queue.waitInRedis(opts)
 	queue.poll(at(300))
 	undo := core.NewUndo(at(301), queue.removeWaiter(waiter).Position.Unanswered, terms.TTL)
 	undo.Resume(at(301))
@@ -108,14 +108,14 @@ func TestPollThatCompletesDuringReleaseIsUndone(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := queue.waitInRedis(kind)
+			waiter := queue.waitInRedis(opts)
 			for range tt.lostPolls {
 				queue.reply(at(200), queue.poll(at(200)), noReply)
 			}
 			req := queue.poll(at(300))
 			require.Equal(t, queue.handOff(at(301), "o1", newGrant(5)).Serve, waiter)
 			hold := queue.Hold()
-			queue.Done(at(302))
+			queue.EndTurn(at(302))
 
 			queue.reply(at(303), req, tt.reply)
 			assert.Equal(t, hold.Unanswered, tt.want)
@@ -135,7 +135,7 @@ func TestPollThatCompletesDuringReleaseIsUndone(t *testing.T) {
 
 func TestAnsweredRetryDoesNotProlongUndo(t *testing.T) {
 	queue := newQueue(t)
-	waiter, req := queue.addFirstWaiter(0, kind)
+	waiter, req := queue.addFirstWaiter(0, opts)
 	queue.reply(at(100), req, noReply)
 	queue.reply(at(140), queue.poll(at(130)), held)
 

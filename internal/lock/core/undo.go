@@ -8,7 +8,7 @@ import "time"
 // An undo ends after this many inconclusive replies, regardless of the TTL.
 const (
 	maxMisses   = int(2 * time.Minute / maxReleasePause) // TCP assumes that no segment lives for longer
-	maxRefusals = int(2 * waitTTL / maxReleasePause)
+	maxRefusals = int(2 * timeoutTTLCap / maxReleasePause)
 )
 
 // LongAgo is a time in the past of every server's clock, in microseconds, where 0 means no time.
@@ -66,11 +66,11 @@ func (u *Undo) IsOptional(now Instant) bool {
 		lost = p.unansweredBefore
 	}
 
-	if now < p.validFrom.Add(waitTTL) {
+	if now < p.validFrom.Add(timeoutTTLCap) {
 		return false
 	}
 
-	return lost.Count == 0 || p.longestTTL <= waitTTL || now >= lost.Deadline.Add(p.longestTTL)
+	return lost.Count == 0 || p.longestTTL <= timeoutTTLCap || now >= lost.Deadline.Add(p.longestTTL)
 }
 
 // Granted records a late response that says the owner has the lock, so it is more than a waiter.

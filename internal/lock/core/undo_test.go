@@ -228,7 +228,7 @@ func TestUndoIsOptionalOnlyIfOwnerWasLastSeenWaiting(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := &core.Waiter{Kind: kind}
+			waiter := &core.Waiter{Options: opts}
 			now := at(0)
 			queue.Join(now, waiter)
 			for i, reply := range tt.replies {
@@ -290,7 +290,7 @@ func TestUndoGivesUpAfterRepeatedRejections(t *testing.T) {
 
 func TestUndoIsRequiredAfterUnusedHandoff(t *testing.T) {
 	queue := newQueue(t)
-	waiter := queue.waitInRedis(kind)
+	waiter := queue.waitInRedis(opts)
 	tooLate := at(700)
 	require.Equal(t, queue.handOff(tooLate, "o1", newGrant(5)), askAction)
 
@@ -301,7 +301,7 @@ func TestUndoIsRequiredAfterUnusedHandoff(t *testing.T) {
 
 func TestUndoIsRequiredAfterLateGrant(t *testing.T) {
 	queue := newQueue(t)
-	undo := queue.withdraw(at(2), queue.waitInRedis(kind))
+	undo := queue.withdraw(at(2), queue.waitInRedis(opts))
 
 	undo.Granted()
 
@@ -319,7 +319,7 @@ func TestUndoIsRequiredWhileLostFirstRequestMayHoldLock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter, _ := queue.addFirstWaiter(0, core.Kind{Terms: core.Terms{TTL: tt.ttl, Margin: time.Second}})
+			waiter, _ := queue.addFirstWaiter(0, core.HoldOptions{Terms: core.Terms{TTL: tt.ttl, Margin: time.Second}})
 
 			undo := queue.withdraw(at(1), waiter)
 

@@ -15,9 +15,9 @@ import (
 //
 // Server times are in microseconds (us).
 
-// A Kind contains a hold's options. An in-process handoff requires equal kinds, because the TTL and label are stored in
-// Redis.
-type Kind struct {
+// HoldOptions are a hold's TTL, margin and label. A local handoff requires equal options, because the TTL and label are
+// stored in Redis.
+type HoldOptions struct {
 	Terms Terms
 	Label string
 
@@ -27,12 +27,12 @@ type Kind struct {
 
 // shortTerms returns the terms with which a call can begin a hold that was granted for less than its TTL. As after a
 // handoff, the margin may be smaller until the first renewal.
-func (k Kind) shortTerms(ttl time.Duration) Terms {
-	if k.WholeMargin || ttl >= k.Terms.TTL {
-		return Terms{TTL: min(ttl, k.Terms.TTL), Margin: k.Terms.Margin}
+func (opts HoldOptions) shortTerms(ttl time.Duration) Terms {
+	if opts.WholeMargin || ttl >= opts.Terms.TTL {
+		return Terms{TTL: min(ttl, opts.Terms.TTL), Margin: opts.Terms.Margin}
 	}
 
-	return Terms{TTL: ttl, Margin: min(k.Terms.Margin, max(maxHandoffMargin, ttl/4))}
+	return Terms{TTL: ttl, Margin: min(opts.Terms.Margin, max(maxHandoffMargin, ttl/4))}
 }
 
 // A QueuePosition is an owner's entry in the wait queue in Redis. It lasts from the first request until the owner acquires
@@ -55,10 +55,10 @@ type QueuePosition struct {
 	longestTTL time.Duration // how long the server may keep a grant to this owner; it never shortens one
 	ttlLimit   time.Duration // maximum TTL to request while waiting (see replaceOwner); 0: no limit
 
-	isOnServer     bool // Redis has confirmed the queue position or granted the lock
-	isGranted      bool // the server's last response or message was a grant
-	missedHandoffs int  // handoffs that came too late to be relied on
-	isWanted       bool // another process waits for this owner
+	isOnServer      bool // Redis has confirmed the queue position or granted the lock
+	isGranted       bool // the server's last response or message was a grant
+	missedHandoffs  int  // handoffs that came too late to be relied on
+	hasRemoteWaiter bool // another process waits for this owner
 
 	hasAskedAgain bool // has retried after a grant with the terms of a call that had left
 }
@@ -81,7 +81,7 @@ type WaitQueue struct {
 	mustAskAgain bool          // while asking or releasing: retry as soon as the reply arrives
 	position     QueuePosition // zero if the process has no position
 	hold         *Hold         // the lock, while held or releasing
-	heapIndex    int           // in the keeper's heap; -1 outside
+	heapIndex    int           // in the watchdog's heap; -1 outside
 
 	Of any // the root package's queue that wraps this one
 }
@@ -139,7 +139,7 @@ func (wq *WaitQueue) Due() Instant {
 	return wq.due
 }
 
-// next and spot give the keeper's heap the queue's due time and its index.
+// next and spot give the watchdog's heap the queue's due time and its index.
 func (wq *WaitQueue) next() Instant { return wq.Due() }
 func (wq *WaitQueue) spot() *int    { return &wq.heapIndex }
 
@@ -153,8 +153,8 @@ func (wq *WaitQueue) Join(now Instant, w *Waiter) Action {
 	return wq.begin(now)
 }
 
-// HasTrouble reports whether the last request for the position has failed.
-func (wq *WaitQueue) HasTrouble() bool { return wq.pace.failures > 0 }
+// LastRequestFailed reports whether the last request for the position has failed.
+func (wq *WaitQueue) LastRequestFailed() bool { return wq.pace.failures > 0 }
 
 // Since returns the server time in us by which Redis orders the queue position, or 0 if it isn't known yet.
 func (wq *WaitQueue) Since() int64 { return wq.position.Since }
@@ -169,7 +169,7 @@ func (wq *WaitQueue) begin(now Instant) Action {
 }
 
 func (wq *WaitQueue) newPosition(now Instant) {
-	wq.position = QueuePosition{Owner: wq.newOwner(), validFrom: now, handoffTTL: wq.first.Kind.Terms.Handoff().TTL}
+	wq.position = QueuePosition{Owner: wq.newOwner(), validFrom: now, handoffTTL: wq.first.Options.Terms.Handoff().TTL}
 	wq.pace.failures = 0
 	wq.pace.lateAnswers = 0
 	wq.mustAskAgain = false
@@ -190,7 +190,7 @@ func (wq *WaitQueue) Leave(w *Waiter) (Action, bool) {
 
 	wasFirst := wq.first == w
 	wq.remove(w)
-	if wasFirst && wq.first != nil && wq.first.Kind != w.Kind {
+	if wasFirst && wq.first != nil && wq.first.Options != w.Options {
 		return wq.Resume(), true // the position has the TTL and the label of the call that has left
 	}
 
@@ -232,20 +232,20 @@ func (wq *WaitQueue) drop() Action {
 // A Request is an acquire request for the queue position.
 type Request struct {
 	Owner    string
-	Kind     Kind
+	Options  HoldOptions
 	Since    int64 // as in QueuePosition
 	Sent     Instant
 	Deadline Instant // when the request times out
 
-	// PollTTL, if not 0, is requested instead of Kind's longer TTL. It limits how long a poll whose reply is lost can block
-	// the lock, so a waiter can exit during an outage. If the poll is granted, a second request sets the full TTL.
+	// PollTTL, if not 0, is requested instead of the longer TTL in Options. It limits how long a poll whose reply is lost can
+	// block the lock, so a waiter can exit during an outage. If the poll is granted, a second request sets the full TTL.
 	PollTTL time.Duration
 }
 
 // LateDeadline returns until when a grant for a request is worth waiting for after Deadline: half of the validity must be
 // left for a renewal over the same slow link.
 func (req Request) LateDeadline() Instant {
-	return req.Sent.Add(min(maxRequestTime, req.Kind.Terms.validity()/2))
+	return req.Sent.Add(min(maxRequestTime, req.Options.Terms.validity()/2))
 }
 
 // A Sender identifies the goroutine that sends a Request.
@@ -258,27 +258,27 @@ const (
 
 // Request returns the request to send now for an Ask. At least one call must be waiting. Call Asked afterward.
 func (wq *WaitQueue) Request(now Instant, sender Sender) Request {
-	k := wq.first.Kind
+	opts := wq.first.Options
 	if limit := wq.position.ttlLimit; limit > 0 {
-		if short := k.shortTerms(limit); short.validity() > short.TTL/3 { // unless the margin would use up most of that TTL
-			k.Terms = short
+		if short := opts.shortTerms(limit); short.validity() > short.TTL/3 { // unless the margin would use up most of that TTL
+			opts.Terms = short
 		}
 	}
 
 	var pollTTL time.Duration
-	if wq.position.isQueued() && k.Terms.TTL > waitTTL {
-		pollTTL = waitTTL
+	if wq.position.isQueued() && opts.Terms.TTL > timeoutTTLCap {
+		pollTTL = timeoutTTLCap
 	}
 
-	wq.position.longestTTL = max(wq.position.longestTTL, cmp.Or(pollTTL, k.Terms.TTL))
-	wq.position.handoffTTL = min(wq.position.handoffTTL, k.Terms.Handoff().TTL)
-	timeout := k.Terms.requestLimit()
+	wq.position.longestTTL = max(wq.position.longestTTL, cmp.Or(pollTTL, opts.Terms.TTL))
+	wq.position.handoffTTL = min(wq.position.handoffTTL, opts.Terms.Handoff().TTL)
+	timeout := opts.Terms.requestLimit()
 	if sender == SentByCaller {
-		timeout = min(timeout, RequestFirst)
+		timeout = min(timeout, FirstRequestTimeout)
 	}
 
 	return Request{
-		Owner: wq.position.Owner, Kind: k, Since: wq.position.Since, Sent: now, Deadline: now.Add(timeout), PollTTL: pollTTL,
+		Owner: wq.position.Owner, Options: opts, Since: wq.position.Since, Sent: now, Deadline: now.Add(timeout), PollTTL: pollTTL,
 	}
 }
 
@@ -303,7 +303,7 @@ func (wq *WaitQueue) Replied(now Instant, req Request, r Reply) (Action, bool) {
 
 	p := &wq.position
 	isLastRequest := req.Deadline == p.Unanswered.Deadline && p.Unanswered.Count == p.unansweredBefore.Count+1
-	if r.Answer != NoAnswer { // an unanswered request may still run, so it stays counted
+	if r.Status != NoAnswer { // an unanswered request may still run, so it stays counted
 		if isLastRequest { // an undo need not wait for its time limit
 			p.Unanswered = p.unansweredBefore
 		} else {
@@ -317,7 +317,7 @@ func (wq *WaitQueue) Replied(now Instant, req Request, r Reply) (Action, bool) {
 // RepliedLate handles a late reply to a request that Replied has seen as NoAnswer. It accepts only a grant that is still
 // valid, and only if the server has reported nothing else about the queue position since.
 func (wq *WaitQueue) RepliedLate(now Instant, req Request, r Reply) (action Action, taken bool) {
-	if r.Answer != Granted || wq.position.Owner != req.Owner || wq.position.isOnServer || now >= req.Kind.Terms.Until(req.Sent) {
+	if r.Status != Granted || wq.position.Owner != req.Owner || wq.position.isOnServer || now >= req.Options.Terms.Until(req.Sent) {
 		return Action{}, false
 	}
 
@@ -327,17 +327,17 @@ func (wq *WaitQueue) RepliedLate(now Instant, req Request, r Reply) (action Acti
 
 func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 	if r.Panicked {
-		r.Answer = Rejected
+		r.Status = Rejected
 	}
 
-	if r.Answer != Held { // a slow link may need the full TTL
+	if r.Status != Held { // a slow link may need the full TTL
 		wq.position.ttlLimit = 0
 	}
 
-	switch r.Answer {
+	switch r.Status {
 	case Granted:
 		wq.position.isGranted = true
-		if wq.first != nil && wq.position.longestTTL > wq.first.Kind.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
+		if wq.first != nil && wq.position.longestTTL > wq.first.Options.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
 			return wq.replaceOwner(now, r.Grant)
 		}
 
@@ -345,12 +345,12 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 			return wq.ask()
 		}
 
-		if wq.first != nil && wq.first.Kind.Terms != req.Kind.Terms { // the terms belong to a call that has left
+		if wq.first != nil && wq.first.Options.Terms != req.Options.Terms { // the terms belong to a call that has left
 			return wq.adaptGrant(now, req, r.Grant)
 		}
 
-		if until := req.Kind.Terms.Until(req.Sent); now < until {
-			return wq.deliver(now, req.Kind, NewLease(req.Kind.Terms, req.Kind.Terms, req.Sent), r.Grant)
+		if until := req.Options.Terms.Until(req.Sent); now < until {
+			return wq.deliver(now, req.Options, NewLeaseState(req.Options.Terms, req.Options.Terms, req.Sent), r.Grant)
 		}
 
 		// The lock was granted, but may have expired by now. A retry extends it.
@@ -364,7 +364,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 			return wq.ask()
 		}
 
-		return wq.sleep(now, wq.pace.untilFree(r, req.Kind.Terms))
+		return wq.sleep(now, wq.pace.untilFree(r, req.Options.Terms))
 	case Late:
 		// The estimate of the server's clock was wrong and has just been corrected, so retry a few times without a
 		// delay.
@@ -375,7 +375,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 
 		wq.pace.lateAnswers = 0 // after a delay, a slow clock's estimate is wrong again: only immediate retries help
 		return wq.sleep(now, wq.pace.afterFailure())
-	case Trouble, NoAnswer, Unsent:
+	case TransientError, NoAnswer, Unsent:
 		return wq.sleep(now, wq.pace.afterFailure())
 	default: // Rejected, Full
 		needsUndo := wq.position.isOnServer || wq.position.Unanswered.Count > 0 || !r.NoEffect
@@ -397,7 +397,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 func (wq *WaitQueue) replaceOwner(now Instant, g Grant) Action {
 	action := wq.drop()
 	wq.newPosition(now)
-	ttl := wq.first.Kind.Terms.TTL
+	ttl := wq.first.Options.Terms.TTL
 	wq.position.Since = cmp.Or(action.Position.Since, g.Server)
 	wq.position.ttlLimit = (ttl - ttl/8).Truncate(time.Millisecond)
 	wq.position.hasAskedAgain = true
@@ -408,14 +408,14 @@ func (wq *WaitQueue) replaceOwner(now Instant, g Grant) Action {
 // adaptGrant handles a grant whose TTL is shorter, or whose margin is different, than the first call wants. If the grant is
 // usable, it retries only once, because under overload the first call changes with every reply.
 func (wq *WaitQueue) adaptGrant(now Instant, req Request, g Grant) Action {
-	kind := wq.first.Kind
-	granted := kind.shortTerms(req.Kind.Terms.TTL)
-	lease := NewLease(kind.Terms, granted, req.Sent)
+	opts := wq.first.Options
+	granted := opts.shortTerms(req.Options.Terms.TTL)
+	lease := NewLeaseState(opts.Terms, granted, req.Sent)
 	// A grant is usable if it leaves time for the renewal that sets the call's own terms.
-	isOfUse := lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval())
+	isOfUse := lease.until.Sub(now) >= min(granted.TTL/3, opts.Terms.renewInterval())
 	if wq.position.hasAskedAgain && isOfUse {
 		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
-		return wq.deliver(now, kind, lease, g)
+		return wq.deliver(now, opts, lease, g)
 	}
 
 	wq.position.isOnServer = true
@@ -431,7 +431,7 @@ func (wq *WaitQueue) noteStillWaiting(req Request, r Reply) {
 	wq.position.isOnServer = true
 	wq.position.isGranted = false
 	if wq.position.Unanswered.Count == 0 { // only a handoff can grant the lock now
-		wq.position.longestTTL = req.Kind.Terms.Handoff().TTL
+		wq.position.longestTTL = req.Options.Terms.Handoff().TTL
 	}
 
 	if wq.position.Since == 0 {
@@ -465,13 +465,13 @@ const maxMissedHandoffs = 3
 // firstRenewalDelay is the delay before the first renewal of a lock that was handed off with less than its full TTL.
 const firstRenewalDelay = 100 * time.Millisecond
 
-// Granted handles a notification that the lock was handed off to an owner. It returns false if a different owner is
+// HandleHandoff handles a notification that the lock was handed off to an owner. It returns false if a different owner is
 // waiting here: the notified owner must then be undone on the server.
 //
 // The notification does not prove that the owner holds the lock now. It may be late, or even refer to a missed handoff
 // after which the server replied Held. A newer handoff happened after QueuePosition.validFrom, so validity counts from
 // then. If too little validity remains, the queue sends another request.
-func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) {
+func (wq *WaitQueue) HandleHandoff(now Instant, owner string, g Grant) (Action, bool) {
 	if wq.hold != nil && wq.hold.Owner == owner {
 		return Action{}, true // already known
 	}
@@ -485,17 +485,17 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 		return wq.Resume(), true
 	}
 
-	kind := wq.first.Kind
-	if kind.WholeMargin || wq.position.longestTTL > kind.Terms.TTL { // unsuitable margin or TTL for this call, so poll
+	opts := wq.first.Options
+	if opts.WholeMargin || wq.position.longestTTL > opts.Terms.TTL { // unsuitable margin or TTL for this call, so poll
 		return wq.Resume(), true
 	}
 
-	granted := Terms{TTL: wq.position.handoffTTL, Margin: kind.Terms.Handoff().Margin}
-	if granted.TTL < kind.Terms.Handoff().TTL && granted.validity() < granted.TTL/2 { // the margin uses up an earlier call's TTL
+	granted := Terms{TTL: wq.position.handoffTTL, Margin: opts.Terms.Handoff().Margin}
+	if granted.TTL < opts.Terms.Handoff().TTL && granted.validity() < granted.TTL/2 { // the margin uses up an earlier call's TTL
 		return wq.Resume(), true
 	}
 
-	lease := NewLease(kind.Terms, granted, wq.position.validFrom)
+	lease := NewLeaseState(opts.Terms, granted, wq.position.validFrom)
 	// Poll instead if the notification predates the last reply, or if less than a third of the validity remains.
 	isOutdated := g.Server < wq.position.heldAt || g.Fence <= wq.position.heldFence
 	if isOutdated || lease.until.Sub(now) < granted.validity()/3 {
@@ -508,34 +508,34 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 		return wq.Resume(), true
 	}
 
-	if granted.TTL < kind.Terms.TTL {
+	if granted.TTL < opts.Terms.TTL {
 		lease.due = min(lease.due, now.Add(firstRenewalDelay))
 	}
 
-	return wq.deliver(now, kind, lease, g), true
+	return wq.deliver(now, opts, lease, g), true
 }
 
-// Wanted records that another process is waiting for the lock that the owner holds or is about to acquire.
-func (wq *WaitQueue) Wanted(owner string) {
+// NoteRemoteWaiter records that another process is waiting for the lock that the owner holds or is about to acquire.
+func (wq *WaitQueue) NoteRemoteWaiter(owner string) {
 	switch {
 	case wq.hold != nil && wq.hold.Owner == owner:
 		wq.hold.othersWait = true
 	case wq.position.Owner == owner:
-		wq.position.isWanted = true
+		wq.position.hasRemoteWaiter = true
 	}
 }
 
 // deliver converts the queue position into a hold for the first waiter.
-func (wq *WaitQueue) deliver(now Instant, kind Kind, lease Lease, g Grant) Action {
+func (wq *WaitQueue) deliver(now Instant, opts HoldOptions, lease LeaseState, g Grant) Action {
 	if wq.first == nil { // it left while the request was in flight
 		wq.state = empty
 		return wq.drop()
 	}
 
 	wq.hold = &Hold{
-		Lease: lease, Owner: wq.position.Owner, Kind: kind, Slot: g.Slot,
-		fence: g.Fence, last: max(g.Fence, g.Last),
-		othersWait: g.Others || wq.position.isWanted, isSubscribed: g.IsSubscribed,
+		Lease: lease, Owner: wq.position.Owner, Options: opts, Slot: g.Slot,
+		fence: g.Fence, last: max(g.Fence, g.LastReservedFence),
+		othersWait: g.Others || wq.position.hasRemoteWaiter, isSubscribed: g.IsSubscribed,
 		began: now, Unanswered: wq.position.Unanswered,
 	}
 	wq.position = QueuePosition{}
@@ -543,23 +543,23 @@ func (wq *WaitQueue) deliver(now Instant, kind Kind, lease Lease, g Grant) Actio
 	return Action{Serve: wq.pop()}
 }
 
-// Take records a hold that was acquired without waiting. The queue must be empty.
-func (wq *WaitQueue) Take(now Instant, h *Hold) {
+// StartHold records a hold that was acquired without waiting. The queue must be empty.
+func (wq *WaitQueue) StartHold(now Instant, h *Hold) {
 	h.began = now
 	wq.hold = h
 	wq.state = held
 }
 
-// Done ends the current turn while its lease is still valid. It returns the next call, or nil if the hold must be released.
+// EndTurn ends the current turn while its lease is still valid. It returns the next call, or nil if the hold must be released.
 // again means that the release should also rejoin the wait queue (see Request).
-func (wq *WaitQueue) Done(now Instant) (next *Waiter, again bool) {
+func (wq *WaitQueue) EndTurn(now Instant) (next *Waiter, again bool) {
 	if wq.first == nil {
 		wq.state = releasing
 		return nil, false
 	}
 
-	if h := wq.hold; h.mayPass(now, wq.first) {
-		h.passes++
+	if h := wq.hold; h.canHandOffLocally(now, wq.first) {
+		h.localHandoffs++
 		h.fence++ // one of the fencing tokens that the grant has reserved
 		return wq.pop(), false
 	}
@@ -587,7 +587,7 @@ func (wq *WaitQueue) Released(now Instant, owner string, req Request, r Reply) A
 			return Action{}
 		}
 
-		if r.Answer != NoAnswer {
+		if r.Status != NoAnswer {
 			wq.position.Unanswered.answered()
 		}
 

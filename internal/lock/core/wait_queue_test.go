@@ -50,11 +50,11 @@ func TestTimeoutsAndIntervalsDependOnTTL(t *testing.T) {
 	} {
 		t.Run(tt.terms.TTL.String(), func(t *testing.T) {
 			queue := newQueue(t)
-			waiter := &core.Waiter{Kind: core.Kind{Terms: tt.terms, Label: "x"}}
+			waiter := &core.Waiter{Options: core.HoldOptions{Terms: tt.terms, Label: "x"}}
 			queue.Join(at(3), waiter)
 			now := at(5)
 
-			want := core.Request{Owner: "o1", Kind: waiter.Kind, Sent: now, Deadline: now.Add(tt.callerTimeout)}
+			want := core.Request{Owner: "o1", Options: waiter.Options, Sent: now, Deadline: now.Add(tt.callerTimeout)}
 			assert.Equal(t, queue.Request(now, core.SentByCaller), want)
 			assert.Equal(t, queue.Request(now, core.SentInBackground).Deadline.Sub(now), tt.backgroundTimeout)
 			assert.Equal(t, tt.terms.Handoff().TTL, tt.handoffTTL)
@@ -67,7 +67,7 @@ func TestTimeoutsAndIntervalsDependOnTTL(t *testing.T) {
 func TestQueueHandlesEachReply(t *testing.T) {
 	const now = 10
 	grant := granted(newGrant(7))
-	unsubscribed := core.Reply{Answer: core.Held, Left: time.Hour, IsUnsubscribed: true}
+	unsubscribed := core.Reply{Status: core.Held, Left: time.Hour, IsUnsubscribed: true}
 	for _, tt := range []struct {
 		name  string
 		reply core.Reply
@@ -96,7 +96,7 @@ func TestQueueHandlesEachReply(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			waiter, req := queue.addFirstWaiter(tt.sent, kind)
+			waiter, req := queue.addFirstWaiter(tt.sent, opts)
 
 			action := queue.reply(at(now), req, tt.reply)
 
@@ -121,13 +121,13 @@ func TestQueueHandlesEachReply(t *testing.T) {
 
 func TestGrantCountsFromSending(t *testing.T) {
 	queue := newQueue(t)
-	waiter, req := queue.addFirstWaiter(at(100), kind)
+	waiter, req := queue.addFirstWaiter(at(100), opts)
 
 	hold := queue.grant(at(900), req, waiter, newGrant(7))
 
 	assertInstant(t, hold.Lease.Until(), at(100+validity))
 	assert.Equal(t, hold.Owner, "o1")
-	assert.Equal(t, hold.Kind, kind)
+	assert.Equal(t, hold.Options, opts)
 	assert.Equal(t, hold.Fence(), 7)
 	assert.Equal(t, hold.Turns(), 0)
 	assert.Equal(t, hold.Unanswered, core.Unanswered{})
@@ -136,7 +136,7 @@ func TestGrantCountsFromSending(t *testing.T) {
 
 func TestExpiredGrantIsRequestedAgainBySameOwner(t *testing.T) {
 	queue := newQueue(t)
-	waiter, req := queue.addFirstWaiter(0, kind)
+	waiter, req := queue.addFirstWaiter(0, opts)
 
 	assert.Equal(t, queue.reply(at(validity), req, granted(newGrant(1))), noAction)
 	assert.Equal(t, queue.Resume(), askAction)
@@ -149,7 +149,7 @@ func TestExpiredGrantIsRequestedAgainBySameOwner(t *testing.T) {
 
 func TestQueueRetriesLateRequestThreeTimesBeforeBackoff(t *testing.T) {
 	queue := newQueue(t)
-	_, req := queue.addFirstWaiter(0, kind)
+	_, req := queue.addFirstWaiter(0, opts)
 
 	for range 3 {
 		assert.Equal(t, queue.reply(at(10), req, lateReply), askAction)
@@ -164,7 +164,7 @@ func TestQueueRetriesLateRequestThreeTimesBeforeBackoff(t *testing.T) {
 
 func TestQueueBacksOffUntilRedisResponds(t *testing.T) {
 	queue := newQueue(t)
-	_, req := queue.addFirstWaiter(0, kind)
+	_, req := queue.addFirstWaiter(0, opts)
 	delayAfter := func(reply core.Reply) time.Duration {
 		assert.Equal(t, queue.reply(0, req, reply), noAction)
 		delay := queue.Due().Sub(0)
@@ -192,7 +192,7 @@ func TestPollsAreJittered(t *testing.T) {
 	for i := range processes {
 		queue := newQueue(t)
 		queue.WaitQueue = core.NewWaitQueue(func() string { return "o" }, float64(i)/processes)
-		_, req := queue.addFirstWaiter(0, longKind)
+		_, req := queue.addFirstWaiter(0, longOptions)
 		for range polls {
 			queue.reply(0, req, held)
 			delay := queue.Due().Sub(0)
@@ -213,7 +213,7 @@ func TestPollsAreJittered(t *testing.T) {
 func TestPollsKeepOwnerAndStartOfWait(t *testing.T) {
 	const firstReplyTime, laterReplyTime = 77, 99
 	queue := newQueue(t)
-	_, req := queue.addFirstWaiter(at(7), kind)
+	_, req := queue.addFirstWaiter(at(7), opts)
 	assert.Equal(t, req.Since, 0)
 
 	queue.reply(at(8), req, noReply)
@@ -221,7 +221,7 @@ func TestPollsKeepOwnerAndStartOfWait(t *testing.T) {
 	assert.Equal(t, req.Since, 0, "the start is unknown until Redis responds")
 	assert.Equal(t, req.Owner, "o1")
 
-	queue.reply(at(34), req, core.Reply{Answer: core.Held, Server: firstReplyTime})
+	queue.reply(at(34), req, core.Reply{Status: core.Held, Server: firstReplyTime})
 	for range 3 {
 		req = queue.poll(at(100))
 		assert.Equal(t, req.Since, firstReplyTime)
@@ -232,10 +232,10 @@ func TestPollsKeepOwnerAndStartOfWait(t *testing.T) {
 
 func TestQueueServesCallsInArrivalOrder(t *testing.T) {
 	queue := newQueue(t)
-	first, req := queue.addFirstWaiter(0, kind)
-	second := queue.addWaiter(0, kind)
-	third := queue.addWaiter(0, kind)
-	fourth := queue.addWaiter(0, kind)
+	first, req := queue.addFirstWaiter(0, opts)
+	second := queue.addWaiter(0, opts)
+	third := queue.addWaiter(0, opts)
+	fourth := queue.addWaiter(0, opts)
 	require.Equal(t, queue.Len(), 4)
 	require.Equal(t, queue.First(), first)
 
@@ -254,8 +254,8 @@ func TestQueueServesCallsInArrivalOrder(t *testing.T) {
 func TestLastCallToLeaveDropsQueuePosition(t *testing.T) {
 	t.Run("with a request in flight", func(t *testing.T) {
 		queue := newQueue(t)
-		first, _ := queue.addFirstWaiter(0, kind)
-		second := queue.addWaiter(0, kind)
+		first, _ := queue.addFirstWaiter(0, opts)
+		second := queue.addWaiter(0, opts)
 
 		assert.Equal(t, queue.removeWaiter(first), noAction)
 		assert.Equal(t, queue.First(), second)
@@ -270,8 +270,8 @@ func TestLastCallToLeaveDropsQueuePosition(t *testing.T) {
 
 	t.Run("between polls", func(t *testing.T) {
 		queue := newQueue(t)
-		first := queue.waitInRedis(kind)
-		second := queue.addWaiter(at(2), kind)
+		first := queue.waitInRedis(opts)
+		second := queue.addWaiter(at(2), opts)
 
 		assert.Equal(t, queue.removeWaiter(second), noAction)
 		assertDropped(t, queue.removeWaiter(first), "o1", 0)
@@ -282,10 +282,10 @@ func TestLastCallToLeaveDropsQueuePosition(t *testing.T) {
 
 	t.Run("during a release", func(t *testing.T) {
 		queue := newQueue(t)
-		holder, req := queue.addFirstWaiter(0, kind)
+		holder, req := queue.addFirstWaiter(0, opts)
 		queue.grant(at(1), req, holder, singleTurnGrant)
-		second := queue.addWaiter(at(2), kind)
-		third := queue.addWaiter(at(2), kind)
+		second := queue.addWaiter(at(2), opts)
+		third := queue.addWaiter(at(2), opts)
 		assert.Equal(t, queue.removeWaiter(second), noAction)
 		require.Equal(t, queue.endTurn(at(3)), releaseAndRejoin)
 		req = queue.send(at(3))
@@ -300,7 +300,7 @@ func TestLastCallToLeaveDropsQueuePosition(t *testing.T) {
 
 func TestHolderCannotLeave(t *testing.T) {
 	queue := newQueue(t)
-	holder, req := queue.addFirstWaiter(0, kind)
+	holder, req := queue.addFirstWaiter(0, opts)
 	queue.grant(at(1), req, holder, newGrant(1))
 
 	queue.assertIgnored(queue.Leave(holder))
@@ -309,7 +309,7 @@ func TestHolderCannotLeave(t *testing.T) {
 func TestCloseDropsQueuePosition(t *testing.T) {
 	t.Run("with a request in flight", func(t *testing.T) {
 		queue := newQueue(t)
-		waiter, _ := queue.addFirstWaiter(0, kind)
+		waiter, _ := queue.addFirstWaiter(0, opts)
 
 		assertDropped(t, queue.Close(), "o1", 1)
 
@@ -319,7 +319,7 @@ func TestCloseDropsQueuePosition(t *testing.T) {
 
 	t.Run("between polls", func(t *testing.T) {
 		queue := newQueue(t)
-		queue.waitInRedis(kind)
+		queue.waitInRedis(opts)
 
 		assertDropped(t, queue.Close(), "o1", 0)
 	})
@@ -330,14 +330,14 @@ func TestCloseLeavesReleaseToHolder(t *testing.T) {
 
 	assert.Equal(t, queue.Close(), noAction)
 
-	queue.Done(at(2))
+	queue.EndTurn(at(2))
 	assert.Equal(t, queue.Released(at(3), "o1", noRejoin, core.Reply{}), noAction)
 	queue.assertEmpty()
 }
 
 func TestResumeDuringRequestPollsOnceAfterReply(t *testing.T) {
 	queue := newQueue(t)
-	waiter, req := queue.addFirstWaiter(0, kind)
+	waiter, req := queue.addFirstWaiter(0, opts)
 
 	assert.Equal(t, queue.Resume(), noAction)
 	assert.Equal(t, queue.reply(at(1), req, held), askAction)
@@ -352,18 +352,18 @@ func TestResumeDuringRequestPollsOnceAfterReply(t *testing.T) {
 
 func TestQueueIgnoresFormerOwner(t *testing.T) {
 	queue := newQueue(t)
-	waiter, oldReq := queue.addFirstWaiter(0, kind)
+	waiter, oldReq := queue.addFirstWaiter(0, opts)
 	queue.removeWaiter(waiter)
 
 	queue.assertIgnored(queue.Replied(at(1), oldReq, granted(newGrant(1))))
 	queue.assertIgnored(queue.Replied(at(1), oldReq, held))
 	queue.assertIgnored(queue.Replied(at(1), oldReq, noReply))
 
-	_, newReq := queue.addFirstWaiter(at(2), kind)
+	_, newReq := queue.addFirstWaiter(at(2), opts)
 	assert.Equal(t, newReq.Owner, "o2")
 
 	queue.assertIgnored(queue.Replied(at(3), oldReq, granted(newGrant(1))))
-	queue.assertIgnored(queue.Granted(at(3), "o1", newGrant(1)))
+	queue.assertIgnored(queue.HandleHandoff(at(3), "o1", newGrant(1)))
 	queue.assertAsking()
 }
 
@@ -381,7 +381,7 @@ func TestRejectionUndoesEarlierRequests(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			_, req := queue.addFirstWaiter(0, kind)
+			_, req := queue.addFirstWaiter(0, opts)
 			assert.Equal(t, queue.reply(tt.repliedAt, req, tt.earlier), noAction)
 			req = queue.poll(queue.Due())
 
@@ -394,50 +394,50 @@ func TestRejectionUndoesEarlierRequests(t *testing.T) {
 	}
 }
 
-func TestKeeperReturnsQueuesInOrderOfDueTime(t *testing.T) {
-	keeper, _ := newKeeper(noMaxHold)
+func TestWatchdogReturnsQueuesInOrderOfDueTime(t *testing.T) {
+	watchdog, _ := newWatchdog(noMaxHold)
 	watchQueue := func(due time.Duration) *queueFixture {
 		queue := newQueue(t)
-		_, req := queue.addFirstWaiter(0, kind)
+		_, req := queue.addFirstWaiter(0, opts)
 		queue.reply(0, req, heldFor(due-ms, 0)) // a waiter polls 1 ms after the lock expires
-		keeper.Watch(&queue.WaitQueue)
+		watchdog.Watch(&queue.WaitQueue)
 		return queue
 	}
 	rescheduled := watchQueue(10 * ms)
 	abandoned := watchQueue(4 * ms)
 	dueAt8, dueAt6, dueAt2 := watchQueue(8*ms), watchQueue(6*ms), watchQueue(2*ms)
-	assertInstant(t, keeper.Wake(0), at(2))
-	assert.Equal(t, keeper.DueQueue(at(2)-1), nil)
+	assertInstant(t, watchdog.Wake(0), at(2))
+	assert.Equal(t, watchdog.DueQueue(at(2)-1), nil)
 
 	abandoned.removeWaiter(abandoned.First())
-	keeper.Watch(&abandoned.WaitQueue)
-	keeper.Watch(&abandoned.WaitQueue) // Watch is idempotent
+	watchdog.Watch(&abandoned.WaitQueue)
+	watchdog.Watch(&abandoned.WaitQueue) // Watch is idempotent
 	rescheduled.reply(at(1), rescheduled.poll(at(1)), heldFor(2*ms, 0))
-	keeper.Watch(&rescheduled.WaitQueue)
+	watchdog.Watch(&rescheduled.WaitQueue)
 
 	assertDue := func(queue *queueFixture, due core.Instant) {
 		t.Helper()
-		assert.Equal(t, keeper.DueQueue(due-1), nil, "no queue is due yet")
-		assert.Equal(t, keeper.DueQueue(due), &queue.WaitQueue)
+		assert.Equal(t, watchdog.DueQueue(due-1), nil, "no queue is due yet")
+		assert.Equal(t, watchdog.DueQueue(due), &queue.WaitQueue)
 	}
 	assertDue(dueAt2, at(2))
 	assertDue(rescheduled, at(4))
 	assertDue(dueAt6, at(6))
 	assertDue(dueAt8, at(8))
-	assert.Equal(t, keeper.DueQueue(core.Never), nil, "the abandoned queue is never due")
+	assert.Equal(t, watchdog.DueQueue(core.Never), nil, "the abandoned queue is never due")
 
-	assertInstant(t, keeper.Wake(0), at(halfMargin), "only the lease is left")
-	keeper.Drop(keeper.Leases()[0])
-	assert.Equal(t, keeper.Wake(0), core.Never)
+	assertInstant(t, watchdog.Wake(0), at(halfMargin), "only the lease is left")
+	watchdog.Untrack(watchdog.Leases()[0])
+	assert.Equal(t, watchdog.Wake(0), core.Never)
 }
 
 // A queue position has the TTL and label of the first call.
 func TestLeaveUpdatesQueuePositionOnlyIfOptionsChange(t *testing.T) {
 	queue := newQueue(t)
-	first := queue.waitInRedis(kind)
-	second := queue.addWaiter(at(2), kind)
-	third := queue.addWaiter(at(2), longKind)
-	queue.addWaiter(at(2), longKind)
+	first := queue.waitInRedis(opts)
+	second := queue.addWaiter(at(2), opts)
+	third := queue.addWaiter(at(2), longOptions)
+	queue.addWaiter(at(2), longOptions)
 
 	assert.Equal(t, queue.removeWaiter(third), noAction)
 	assert.Equal(t, queue.removeWaiter(first), noAction)
@@ -456,7 +456,7 @@ func TestLateGrantIsAcceptedOnlyIfValidAndOwnerIsCurrent(t *testing.T) {
 	grant := granted(newGrant(1))
 	setup := func(t *testing.T) (*queueFixture, *core.Waiter, core.Request) {
 		queue := newQueue(t)
-		waiter, req := queue.addFirstWaiter(0, kind)
+		waiter, req := queue.addFirstWaiter(0, opts)
 		queue.reply(at(500), req, noReply)
 		return queue, waiter, req
 	}
@@ -501,7 +501,7 @@ func TestLateGrantIsAcceptedOnlyIfValidAndOwnerIsCurrent(t *testing.T) {
 // A short TTL limits how long a poll whose reply is lost can block the lock.
 func TestPollRequestsShortTTLAndExtendsItBeforeServing(t *testing.T) {
 	queue := newQueue(t)
-	waiter := queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: time.Hour, Margin: time.Minute}})
+	waiter := queue.waitInRedis(core.HoldOptions{Terms: core.Terms{TTL: time.Hour, Margin: time.Minute}})
 
 	poll := queue.poll(at(1000))
 	assert.Equal(t, poll.PollTTL, 10*time.Second)
@@ -515,8 +515,8 @@ func TestPollRequestsShortTTLAndExtendsItBeforeServing(t *testing.T) {
 // After a crash, such a lock would outlast the TTL that its holder chose.
 func TestGrantWithLongerTTLOfDepartedCallIsUndone(t *testing.T) {
 	queue := newQueue(t)
-	first, req := queue.addFirstWaiter(0, longKind)
-	queue.addWaiter(0, kind)
+	first, req := queue.addFirstWaiter(0, longOptions)
+	queue.addWaiter(0, opts)
 	queue.removeWaiter(first)
 	grant := newGrant(1)
 
@@ -530,17 +530,17 @@ func TestGrantWithLongerTTLOfDepartedCallIsUndone(t *testing.T) {
 	req = queue.send(at(1))
 	assert.Equal(t, req.Owner, "o2")
 	assert.Equal(t, req.Since, grant.Server, "the new owner inherits the queue position")
-	assert.Equal(t, req.Kind.Terms.TTL, (terms.TTL * 7 / 8).Truncate(ms))
+	assert.Equal(t, req.Options.Terms.TTL, (terms.TTL * 7 / 8).Truncate(ms))
 
 	queue.reply(at(500), req, noReply)
-	assert.Equal(t, queue.poll(at(525)).Kind, kind, "a slow network may need the full TTL")
+	assert.Equal(t, queue.poll(at(525)).Options, opts, "a slow network may need the full TTL")
 }
 
 func TestGrantWithShorterTTLOfDepartedCallIsRequestedAgainOnce(t *testing.T) {
 	queue := newQueue(t)
-	first, req := queue.addFirstWaiter(0, kind)
-	second := queue.addWaiter(0, core.Kind{Terms: core.Terms{TTL: 5 * time.Second, Margin: 100 * ms}})
-	third := queue.addWaiter(0, longKind)
+	first, req := queue.addFirstWaiter(0, opts)
+	second := queue.addWaiter(0, core.HoldOptions{Terms: core.Terms{TTL: 5 * time.Second, Margin: 100 * ms}})
+	third := queue.addWaiter(0, longOptions)
 
 	queue.removeWaiter(first)
 	require.Equal(t, queue.reply(at(1), req, granted(newGrant(1))), askAction)
@@ -549,8 +549,8 @@ func TestGrantWithShorterTTLOfDepartedCallIsRequestedAgainOnce(t *testing.T) {
 	queue.removeWaiter(second)
 	hold := queue.grant(at(2), req, third, newGrant(1))
 
-	assert.Equal(t, hold.Kind, longKind)
-	assertInstant(t, hold.Lease.Until(), at(1).Add(second.Kind.Terms.TTL-longTerms.Margin))
+	assert.Equal(t, hold.Options, longOptions)
+	assertInstant(t, hold.Lease.Until(), at(1).Add(second.Options.Terms.TTL-longTerms.Margin))
 }
 
 func TestSecondGrantForDepartedCallIsUsedIfItCanBeRenewedInTime(t *testing.T) {
@@ -559,20 +559,20 @@ func TestSecondGrantForDepartedCallIsUsedIfItCanBeRenewedInTime(t *testing.T) {
 	sameTTL := core.Terms{TTL: grantedTTL * ms, Margin: 2500 * ms}
 	for _, tt := range []struct {
 		name      string
-		kind      core.Kind
+		options   core.HoldOptions
 		repliedAt core.Instant
 		wantUntil core.Instant // 0 if the queue must not rely on the grant
 	}{
-		{name: "reduced margin", kind: core.Kind{Terms: longer}, wantUntil: at(grantedTTL * 3 / 4)},
-		{name: "whole margin", kind: core.Kind{Terms: longer, WholeMargin: true}, wantUntil: at(grantedTTL - 3000)},
-		{name: "same TTL", kind: core.Kind{Terms: sameTTL}, wantUntil: at(grantedTTL - 2500)},
-		{name: "too late to renew", kind: core.Kind{Terms: longer}, repliedAt: at(grantedTTL / 2)},
+		{name: "reduced margin", options: core.HoldOptions{Terms: longer}, wantUntil: at(grantedTTL * 3 / 4)},
+		{name: "whole margin", options: core.HoldOptions{Terms: longer, WholeMargin: true}, wantUntil: at(grantedTTL - 3000)},
+		{name: "same TTL", options: core.HoldOptions{Terms: sameTTL}, wantUntil: at(grantedTTL - 2500)},
+		{name: "too late to renew", options: core.HoldOptions{Terms: longer}, repliedAt: at(grantedTTL / 2)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queue := newQueue(t)
-			first, req := queue.addFirstWaiter(0, kind)
-			second := queue.addWaiter(0, core.Kind{Terms: core.Terms{TTL: grantedTTL * ms, Margin: 100 * ms}})
-			third := queue.addWaiter(0, tt.kind)
+			first, req := queue.addFirstWaiter(0, opts)
+			second := queue.addWaiter(0, core.HoldOptions{Terms: core.Terms{TTL: grantedTTL * ms, Margin: 100 * ms}})
+			third := queue.addWaiter(0, tt.options)
 			queue.removeWaiter(first)
 			queue.reply(0, req, granted(newGrant(1)))
 			req = queue.send(0)
@@ -588,18 +588,18 @@ func TestSecondGrantForDepartedCallIsUsedIfItCanBeRenewedInTime(t *testing.T) {
 			lease := &queue.Hold().Lease
 			assertInstant(t, lease.Until(), tt.wantUntil)
 
-			keeper := new(core.Keeper)
-			keeper.Hold(lease)
-			assertTickIsIdle(t, keeper, at(earlyRenewal)-1)
-			assertTickRenews(t, keeper, at(earlyRenewal), lease)
+			watchdog := new(core.Watchdog)
+			watchdog.Track(lease)
+			assertTickIsIdle(t, watchdog, at(earlyRenewal)-1)
+			assertTickRenews(t, watchdog, at(earlyRenewal), lease)
 		})
 	}
 }
 
 func TestGrantForDepartedCallIsUndoneIfRetryIsRejected(t *testing.T) {
 	queue := newQueue(t)
-	first, req := queue.addFirstWaiter(0, kind)
-	queue.addWaiter(0, longKind)
+	first, req := queue.addFirstWaiter(0, opts)
+	queue.addWaiter(0, longOptions)
 	queue.removeWaiter(first)
 	require.Equal(t, queue.reply(at(1), req, granted(newGrant(1))), askAction)
 
@@ -615,8 +615,8 @@ func TestReplacementOwnerUsesItsFirstGrant(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			queue := newQueue(t)
-			first, req := queue.addFirstWaiter(0, longKind)
-			second := queue.addWaiter(0, core.Kind{Terms: core.Terms{TTL: time.Second, Margin: tt.margin}})
+			first, req := queue.addFirstWaiter(0, longOptions)
+			second := queue.addWaiter(0, core.HoldOptions{Terms: core.Terms{TTL: time.Second, Margin: tt.margin}})
 			queue.removeWaiter(first)
 			queue.reply(at(1), req, granted(newGrant(1)))
 			queue.reply(at(2), queue.send(at(1)), held) // o1 has yet to be undone
@@ -631,9 +631,9 @@ func TestReplacementOwnerUsesItsFirstGrant(t *testing.T) {
 
 func TestClientPanicEndsWaitAndUndoesRequest(t *testing.T) {
 	queue := newQueue(t)
-	_, req := queue.addFirstWaiter(0, kind)
+	_, req := queue.addFirstWaiter(0, opts)
 
-	action := queue.reply(at(1), req, core.Reply{Answer: core.NoAnswer, Panicked: true})
+	action := queue.reply(at(1), req, core.Reply{Status: core.NoAnswer, Panicked: true})
 
 	assert.True(t, action.Fail, "the call must fail")
 	assertDropped(t, action, "o1", 1)
@@ -641,9 +641,9 @@ func TestClientPanicEndsWaitAndUndoesRequest(t *testing.T) {
 
 func TestGrantToFormerOwnerIsStaleDuringNextHold(t *testing.T) {
 	queue := newQueue(t)
-	first, oldReq := queue.addFirstWaiter(0, kind)
+	first, oldReq := queue.addFirstWaiter(0, opts)
 	queue.removeWaiter(first)
-	second, req := queue.addFirstWaiter(at(1), kind)
+	second, req := queue.addFirstWaiter(at(1), opts)
 	queue.grant(at(2), req, second, newGrant(2))
 
 	queue.assertIgnored(queue.Replied(at(3), oldReq, granted(newGrant(1))))

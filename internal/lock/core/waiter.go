@@ -2,8 +2,8 @@ package core
 
 // A Waiter is one call that wants the lock.
 type Waiter struct {
-	Call any // the root package's object
-	Kind Kind
+	Call    any // the root package's object
+	Options HoldOptions
 
 	queued     bool
 	next, prev *Waiter

@@ -102,7 +102,7 @@ type AcquireReply struct {
 	// These fields are for Held, Full and Paused.
 	Value         string        // the lock key's value; "" if the key is missing or not a string
 	Left          time.Duration // until the hold or the pause ends
-	Before        int           // the number of waiters ahead of this owner
+	WaitersAhead  int           // the number of waiters ahead of this owner
 	WaitingWriter string        // the label of the queued writer that blocks this sharer despite a free slot
 }
 
@@ -172,7 +172,7 @@ func readRefusal(outcome Outcome, v []any) AcquireReply {
 	r := AcquireReply{Outcome: outcome, Left: readMillis(v[2]), ServerTime: script.Number(v[3])}
 	r.Value, _ = v[1].(string)
 	if len(v) > 4 {
-		r.Before = int(script.Number(v[4]))
+		r.WaitersAhead = int(script.Number(v[4]))
 	}
 
 	if len(v) > 5 {

@@ -49,7 +49,7 @@ func TestReadAcquireParsesEachReplyForm(t *testing.T) {
 		"held": {
 			raw: []any{"held", "v", "1000", "5", "2", "w"},
 			want: reply{
-				Outcome: lockproto.Held, Value: "v", Left: time.Second, ServerTime: 5, Before: 2, WaitingWriter: "w",
+				Outcome: lockproto.Held, Value: "v", Left: time.Second, ServerTime: 5, WaitersAhead: 2, WaitingWriter: "w",
 			},
 		},
 		"paused": {

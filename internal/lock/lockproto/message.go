@@ -48,7 +48,7 @@ func ReadMessage(text string) (Message, bool) {
 		grant.Slot = int(script.Number(slot))
 	} else {
 		grant.Others = others != "0"
-		grant.Last = grant.Fence + tokensPerGrant - 1
+		grant.LastReservedFence = grant.Fence + tokensPerGrant - 1
 	}
 
 	return Message{Key: key, Owner: owner, Grant: grant}, true

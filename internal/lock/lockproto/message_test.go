@@ -20,8 +20,8 @@ func TestReadMessage(t *testing.T) {
 
 	for text, want := range map[string]lockproto.Message{
 		"w:lk1:ann.1:a:b":         {Key: "a:b", Owner: ann, IsWanted: true},
-		"g:lk1:ann.1:7:5:0:a:b":   granted(core.Grant{Last: lastFence}),
-		"g:lk1:ann.1:7:5:1:a:b":   granted(core.Grant{Last: lastFence, Others: true}),
+		"g:lk1:ann.1:7:5:0:a:b":   granted(core.Grant{LastReservedFence: lastFence}),
+		"g:lk1:ann.1:7:5:1:a:b":   granted(core.Grant{LastReservedFence: lastFence, Others: true}),
 		"g:lk1:ann.1:7:5:s2:a:b":  granted(core.Grant{Slot: 2}),
 		"g:lk1:ann.1:7:5:s2+:a:b": granted(core.Grant{Slot: 2, Others: true}),
 		"g:lk1:ann.1:0:5:0:a":     {},

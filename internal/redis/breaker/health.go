@@ -94,7 +94,7 @@ func (r *RoundTrip) Usual() time.Duration { return min(r.last, r.before) }
 func (r *RoundTrip) Steady() time.Duration { return r.steady }
 
 // nearbySilence is how long a nearby server can be unresponsive before its breaker trips. For round trips of up to 40
-// ms, it trips within core.RequestFirst, so a call's retry doesn't follow the first attempt onto a dead connection.
+// ms, it trips within core.FirstRequestTimeout, so a call's retry doesn't follow the first attempt onto a dead connection.
 const nearbySilence = 300 * time.Millisecond
 
 // maxSilence returns how long the server can be unresponsive before the breaker trips. It allows for every request

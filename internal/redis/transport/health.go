@@ -139,9 +139,9 @@ func (h *Health) Slowness() time.Duration {
 }
 
 // IsSlow reports whether the last reply took more than half the timeout of a call's first request.
-func (h *Health) IsSlow() bool { return h.Slowness() > core.RequestFirst/2 }
+func (h *Health) IsSlow() bool { return h.Slowness() > core.FirstRequestTimeout/2 }
 
-// IsSlowOrDown reports whether a request for key is unlikely to complete within core.RequestFirst.
+// IsSlowOrDown reports whether a request for key is unlikely to complete within core.FirstRequestTimeout.
 func (h *Health) IsSlowOrDown(key string) bool { return h.IsSlow() || h.Failure(key) != nil }
 
 // StretchDeadline extends the deadline of a request sent at now to allow for a slow network, up to limit.

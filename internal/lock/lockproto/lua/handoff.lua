@@ -2,7 +2,7 @@
 -- keys is {lock, counter, queue, waiters}. previousFence is the highest fencing token that may have been used.
 
 -- grantLock makes a waiter ({owner, ttlMs, label}) the sole holder, and returns the grant. It reserves the tokens from
--- fence to lastFence, so that the holder's process can pass the lock between goroutines without asking Redis.
+-- fence to lastFence, so that the holder's process can hand off the lock between goroutines without asking Redis.
 local function grantLock(keys, now, previousFence, waiter)
   local RESERVED_TOKENS = 65536 -- must match message.go
   local nextFence = math.max(tonumber(now), previousFence + 1)
