@@ -20,8 +20,7 @@ type Lock struct {
 	source     source           // where the lock comes from: the queue on the server, or a ticket of Lease.Pass
 	options    core.HoldOptions // the TTL, the margin and the label
 	ttl        lockproto.Millis // the TTL, encoded for the scripts
-	label      string
-	queueTerms queueTerms // the arguments for joining the wait queue
+	queueTerms queueTerms       // the arguments for joining the wait queue
 	maxWait    time.Duration
 	maxHold    time.Duration
 	// replicas is the number of replicas that must acknowledge an acquisition.
@@ -63,8 +62,9 @@ func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 
 // prepareLockTemplate builds the mutex without a name and options that newLock copies.
 func (c *Client) prepareLockTemplate() {
-	l := Lock{c: c, batchers: &c.batchers.mutex, source: queueSource{}, label: c.cfg.Label, replicas: c.cfg.Replicas}
+	l := Lock{c: c, batchers: &c.batchers.mutex, source: queueSource{}, replicas: c.cfg.Replicas}
 	l.options.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
+	l.options.Label = c.cfg.Label
 	l.complete()
 	c.lockTemplate = l
 }
@@ -76,7 +76,6 @@ func (l *Lock) complete() {
 	}
 
 	terms := l.options.Terms
-	l.options.Label = l.label
 	// A handoff uses a short margin, which must not replace one that the caller relies on.
 	l.options.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.Handoff().Margin < terms.Margin
 	if terms != l.c.lockTemplate.options.Terms {

@@ -27,7 +27,7 @@ func WithTTL(ttl time.Duration) Option {
 func WithLabel(label string) Option {
 	return option(func(l *Lock) {
 		l.fail(checkLabel(label))
-		l.label = label
+		l.options.Label = label
 	})
 }
 

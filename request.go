@@ -75,7 +75,7 @@ func (r *acquireRequest) send(ctx context.Context, mode waitMode) response {
 // describe returns the script's parameters.
 func (r *acquireRequest) describe(ttl lockproto.Millis, queue lockproto.QueueTerms) lockproto.Acquire {
 	return lockproto.Acquire{
-		Keys: &r.lock.keys, Owner: r.Owner, TTL: ttl, Label: r.lock.label,
+		Keys: &r.lock.keys, Owner: r.Owner, TTL: ttl, Label: r.lock.options.Label,
 		NotAfter: r.notAfter, Position: queue.For(r.isSubscribed), Since: r.Since,
 	}
 }

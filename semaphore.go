@@ -121,10 +121,12 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 		return nil, queueFullError(l.name, q.lastObservation(now).held, n)
 	}
 
-	a := &queuedCall{call: l.newCall(ctx, mode), joinedAt: now}
-	q.entries[&a.call] = q.calls.PushBack(a)
+	a := new(call)
+	*a = l.newCall(ctx, mode)
+	a.joined = now
+	q.entries[a] = q.calls.PushBack(a)
 	if len(q.positions) < q.maxPositions {
-		a.sendFirstRequest(ctx, &q.addPosition(&a.call, now).waitQueue, now, deadline)
+		a.sendFirstRequest(ctx, &q.addPosition(a, now).waitQueue, now, deadline)
 	}
 
 	return a.awaitAndUnlock(ctx, q)
@@ -136,7 +138,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 type sharerQueue struct {
 	c            *Client
 	key          sharerQueueKey
-	calls        list.List // of *queuedCall
+	calls        list.List // of *call
 	entries      map[*call]*list.Element
 	positions    []*sharerPosition // the first is for the first call, and so on
 	maxPositions int
@@ -149,11 +151,6 @@ const maxPositions = 64
 type sharerQueueKey struct {
 	key   string
 	slots int
-}
-
-type queuedCall struct {
-	call
-	joinedAt core.Instant
 }
 
 // A sharerPosition is a waitQueue with a single waiter, which represents the call that is currently assigned to it.
@@ -203,9 +200,9 @@ func (q *sharerQueue) assignPositions(now core.Instant) {
 	q.sortPositions()
 	used := 0
 	for e := q.calls.Front(); e != nil && used < q.maxPositions; e = e.Next() {
-		a := e.Value.(*queuedCall)
+		a := e.Value.(*call)
 		if used < len(q.positions) {
-			q.positions[used].assign(&a.call, now)
+			q.positions[used].assign(a, now)
 		} else {
 			q.addLatePosition(a, now)
 		}
@@ -242,15 +239,15 @@ func (q *sharerQueue) sortPositions() {
 
 // addLatePosition creates a queue position for a call that has been waiting locally. The position is backdated to the
 // start of that wait, but stays behind this queue's earlier positions.
-func (q *sharerQueue) addLatePosition(a *queuedCall, now core.Instant) {
-	since := q.c.transport.ServerTime(a.joinedAt)
+func (q *sharerQueue) addLatePosition(a *call, now core.Instant) {
+	since := q.c.transport.ServerTime(a.joined)
 	if since != 0 {
 		for _, earlier := range q.positions {
 			since = max(since, earlier.since()+1) // a microsecond later keeps the order
 		}
 	}
 
-	p := q.addPosition(&a.call, now)
+	p := q.addPosition(a, now)
 	p.waitQueue.core.Backdate(since)
 	p.waitQueue.apply(now, core.Action{Ask: true})
 }
@@ -264,7 +261,7 @@ func (q *sharerQueue) nextCall(p *sharerPosition) *call {
 	visited := 0
 	for e := q.calls.Front(); e != nil && visited < maxPositions; e = e.Next() {
 		visited++
-		a := &e.Value.(*queuedCall).call
+		a := e.Value.(*call)
 		// A call's ready channel is nil until it starts waiting, after its first request.
 		isWaiting := !a.hasGivenUp() && (a.ready != nil || a == p.call)
 		if isWaiting && a.lock.options == p.waiter.Options {
@@ -354,7 +351,7 @@ func (p *sharerPosition) reject(err error) {
 	}
 
 	for q.calls.Len() > 0 {
-		q.calls.Remove(q.calls.Front()).(*queuedCall).reject(err)
+		q.calls.Remove(q.calls.Front()).(*call).reject(err)
 	}
 }
 

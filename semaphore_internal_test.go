@@ -17,9 +17,9 @@ func TestGrantOfACallThatHasGivenUpOvertakesNoCall(t *testing.T) {
 		var queue sharerQueue
 		var calls []*call
 		for _, label := range []string{"same", secondLabel, "same"} {
-			queued := &queuedCall{call: call{lock: &Lock{options: core.HoldOptions{Label: label}}, ready: make(chan struct{})}}
+			queued := &call{lock: &Lock{options: core.HoldOptions{Label: label}}, ready: make(chan struct{})}
 			queue.calls.PushBack(queued)
-			calls = append(calls, &queued.call)
+			calls = append(calls, queued)
 		}
 		calls[0].ctxDone = ended
 		position := &sharerPosition{call: calls[0], waiter: &core.Waiter{Options: calls[0].lock.options}}

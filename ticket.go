@@ -250,7 +250,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 	}
 }
 
-func ticketLabel(l *Lock) string { return "a ticket from " + l.label }
+func ticketLabel(l *Lock) string { return "a ticket from " + l.options.Label }
 
 // sendPass sends a transfer, and waits for the replicas that a grant of this lock needs.
 func (l *Lock) sendPass(ctx context.Context, deadline core.Instant, transfer lockproto.Transfer) (any, error) {

@@ -306,7 +306,7 @@ func (wq *waitQueue) holder(now core.Instant) *HeldError {
 		return wq.last.held
 	}
 
-	return h.Lease.Holder.(*hold).current.heldErrorLocked(now)
+	return holdOf(&h.Lease).current.heldErrorLocked(now)
 }
 
 // lastObservation returns the lock's holder and the last Redis error, if known.

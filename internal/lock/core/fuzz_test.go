@@ -29,7 +29,7 @@ func FuzzWatchdog(f *testing.F) {
 		sim.now = sim.now.Add(10000 * time.Hour)
 		sim.tick()
 		sim.checkInvariants()
-		assert.Equal(t, sim.watchdog.Len(), 0)
+		assert.Equal(t, len(sim.watchdog.Leases()), 0)
 		assert.Equal(t, sim.watchdog.Wake(sim.now), core.Never)
 	})
 }
@@ -213,5 +213,5 @@ func (s *watchdogSim) checkInvariants() {
 		assert.LessOrEqual(s.t, wake.Sub(s.now), max(lease.terms.Margin/2, ms), "and within half a margin")
 		assert.True(s.t, slices.Contains(s.watchdog.Leases(), &lease.actual), "the watchdog must have every live lease")
 	}
-	assert.Equal(s.t, s.watchdog.Len(), live)
+	assert.Equal(s.t, len(s.watchdog.Leases()), live)
 }

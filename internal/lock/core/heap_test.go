@@ -182,8 +182,8 @@ func (m *listModel) compare() error {
 	}
 
 	switch wake := m.watchdog.Wake(m.now); {
-	case m.watchdog.Len() != live:
-		return fmt.Errorf("got %d leases, want %d", m.watchdog.Len(), live)
+	case len(tracked) != live:
+		return fmt.Errorf("got %d leases, want %d", len(tracked), live)
 	case wake > wakeBy:
 		return fmt.Errorf("got a wakeup at %d, want one by %d", wake, wakeBy)
 	case live == 0 && wake != core.Never:

@@ -46,8 +46,12 @@ type Hold struct {
 
 // NewHold returns the hold that a request with these options, sent at sent, has obtained.
 func NewHold(owner string, opts HoldOptions, sent Instant, g Grant) *Hold {
+	return newHold(owner, opts, NewLeaseState(opts.Terms, opts.Terms, sent), g)
+}
+
+func newHold(owner string, opts HoldOptions, lease LeaseState, g Grant) *Hold {
 	return &Hold{
-		Lease: NewLeaseState(opts.Terms, opts.Terms, sent), Owner: owner, Options: opts, Slot: g.Slot,
+		Lease: lease, Owner: owner, Options: opts, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.LastReservedFence), othersWait: g.Others, isSubscribed: g.IsSubscribed,
 	}
 }

@@ -152,9 +152,6 @@ type Watchdog struct {
 	jitter      float64       // in [0, 1)
 }
 
-// Len returns how many leases are kept.
-func (w *Watchdog) Len() int { return len(w.leases) }
-
 // Leases returns the leases that are tracked.
 func (w *Watchdog) Leases() []*LeaseState {
 	var all []*LeaseState

@@ -77,7 +77,7 @@ func TestTickRenewsOnceAndExpiresLeaseWithoutReply(t *testing.T) {
 	assertTickIsIdle(t, watchdog, at(validity)-1)
 	assertTickEnds(t, watchdog, at(validity), lease, core.Expired)
 
-	assert.Equal(t, watchdog.Len(), 0)
+	assert.Equal(t, len(watchdog.Leases()), 0)
 	assert.Equal(t, watchdog.Wake(at(validity)), core.Never)
 	assertTickIsIdle(t, watchdog, at(validity+1))
 }
@@ -141,7 +141,7 @@ func TestLateSuccessNeverRevives(t *testing.T) {
 
 	assert.Equal(t, watchdog.Renewal(lease, terms, at(340), at(validity+10), core.Renewed), core.Expired)
 	assertInstant(t, lease.Until(), at(validity))
-	assert.Equal(t, watchdog.Len(), 0)
+	assert.Equal(t, len(watchdog.Leases()), 0)
 	assert.True(t, watchdog.Expire(lease, at(1)), "a lost lease stays lost, whatever the time")
 }
 
@@ -151,7 +151,7 @@ func TestLeaseEndsImmediatelyIfOwnerIsLost(t *testing.T) {
 	assert.Equal(t, watchdog.Renewal(lease, terms, at(340), at(350), core.NotOurs), core.OwnerLost)
 
 	assert.Equal(t, lease.End(), core.OwnerLost)
-	assert.Equal(t, watchdog.Len(), 0)
+	assert.Equal(t, len(watchdog.Leases()), 0)
 	assert.Equal(t, watchdog.Renewal(lease, terms, at(340), at(360), core.Renewed), core.OwnerLost)
 }
 
@@ -291,7 +291,7 @@ func TestExpireEndsLeaseWithoutTick(t *testing.T) {
 	assert.True(t, watchdog.Expire(lease, at(validity)), "the validity is over")
 
 	assert.Equal(t, lease.End(), core.Expired)
-	assert.Equal(t, watchdog.Len(), 0)
+	assert.Equal(t, len(watchdog.Leases()), 0)
 }
 
 func TestRenewalDeadlineLeavesTimeForRetry(t *testing.T) {

@@ -325,6 +325,7 @@ func (wq *WaitQueue) RepliedLate(now Instant, req Request, r Reply) (action Acti
 	return wq.replied(now, req, r), true
 }
 
+// replied handles a reply for the current position. A call is waiting, because the last Leave gives up the position.
 func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 	if r.Panicked {
 		r.Status = Rejected
@@ -337,15 +338,15 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 	switch r.Status {
 	case Granted:
 		wq.position.isGranted = true
-		if wq.first != nil && wq.position.longestTTL > wq.first.Options.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
+		if wq.position.longestTTL > wq.first.Options.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
 			return wq.replaceOwner(now, r.Grant)
 		}
 
-		if wq.first != nil && req.PollTTL != 0 {
+		if req.PollTTL != 0 {
 			return wq.ask()
 		}
 
-		if wq.first != nil && wq.first.Options.Terms != req.Options.Terms { // the terms belong to a call that has left
+		if wq.first.Options.Terms != req.Options.Terms { // the terms belong to a call that has left
 			return wq.adaptGrant(now, req, r.Grant)
 		}
 
@@ -377,7 +378,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		return wq.sleep(now, wq.pace.afterFailure())
 	case TransientError, NoAnswer, Unsent:
 		return wq.sleep(now, wq.pace.afterFailure())
-	default: // Rejected, Full
+	default: // Rejected
 		needsUndo := wq.position.isOnServer || wq.position.Unanswered.Count > 0 || !r.NoEffect
 		action := wq.drop()
 		action.Drop = needsUndo
@@ -527,23 +528,15 @@ func (wq *WaitQueue) NoteRemoteWaiter(owner string) {
 
 // deliver converts the queue position into a hold for the first waiter.
 func (wq *WaitQueue) deliver(now Instant, opts HoldOptions, lease LeaseState, g Grant) Action {
-	if wq.first == nil { // it left while the request was in flight
-		wq.state = empty
-		return wq.drop()
-	}
-
-	wq.hold = &Hold{
-		Lease: lease, Owner: wq.position.Owner, Options: opts, Slot: g.Slot,
-		fence: g.Fence, last: max(g.Fence, g.LastReservedFence),
-		othersWait: g.Others || wq.position.hasRemoteWaiter, isSubscribed: g.IsSubscribed,
-		began: now, Unanswered: wq.position.Unanswered,
-	}
+	h := newHold(wq.position.Owner, opts, lease, g)
+	h.Unanswered = wq.position.Unanswered
+	h.othersWait = h.othersWait || wq.position.hasRemoteWaiter
 	wq.position = QueuePosition{}
-	wq.state = held
+	wq.StartHold(now, h)
 	return Action{Serve: wq.pop()}
 }
 
-// StartHold records a hold that was acquired without waiting. The queue must be empty.
+// StartHold records that the process holds the lock. For a hold acquired without waiting, the queue must be empty.
 func (wq *WaitQueue) StartHold(now Instant, h *Hold) {
 	h.began = now
 	wq.hold = h
