@@ -12,14 +12,9 @@ import (
 )
 
 // This file implements Try, Acquire and Do. Try sends its request directly, while Acquire and Do join the process's wait
-// queue for the lock (wait_queue.go). The lock's code uses these terms:
+// queue for the lock (wait_queue.go).
 //
-//   - An owner is the owner token, which identifies one attempt to acquire a lock.
-//   - A hold is a lock that Redis has granted to this process. Local calls take turns using it, each with its own Lease.
-//   - A sharer is a reader or a semaphore holder.
-//   - An undo is a background release of anything that a failed call may have acquired. A cleanup barrier makes Try wait for
-//     it.
-//   - The watchdog is the client's goroutine that renews leases and polls on behalf of waiters.
+// The timeline in internal/lock/core/doc.go introduces the terms of the lock's code, such as owner, hold and turn.
 
 // Try acquires the lock if it is free, in one round trip and without waiting. If the lock is held, the error matches
 // [ErrHeld] and identifies the holder. If Redis is unavailable, the error matches [ErrUnavailable], and any lock that
@@ -59,7 +54,7 @@ type acquireMode struct {
 	isReleasedByCall bool         // the call releases the lease itself, even during Close
 	defersMaxHold    bool         // WithMaxHold doesn't start counting until Lease.startMaxHold
 	needsConfirming  bool         // the caller gets the lease only after Lease.confirm
-	until            core.Instant // the deadline of a non-blocking call
+	until            core.Instant // the deadline for Try, and for any call's replica confirmation
 
 	// reserve is the time that the call needs after its grant. It leaves the queue that long before its deadline.
 	// Otherwise, under overload, each grant would go to the oldest call, which has no time left to use it.

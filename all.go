@@ -22,8 +22,7 @@ import (
 // This file implements All. The individual locks of a multi-lock are its parts. All first tries to acquire them in one
 // request (takeFreeParts), and falls back to acquiring them one by one (acquireParts).
 //
-// An owner is the random token that identifies an acquisition. Withdrawing a request releases anything that it may have
-// acquired, in the background.
+// See internal/lock/core/doc.go for owners and undos.
 
 // All returns a multi-lock: a set of locks that are held together or not at all. It accepts 1 to 1000 locks created
 // by c, which may differ in kind, options and hash slot. If a name appears twice, the most exclusive lock is used.
@@ -144,7 +143,8 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		var part *Lease
 		part, err = lock.acquire(ctx, mode)
 		if err != nil {
-			if transport.IsCutOff(err) && parent.Err() != nil { // the call as a whole has started
+			if transport.IsCutOff(err) && parent.Err() != nil {
+				// Earlier requests may have run, so omit "before anything was sent".
 				err = acquireError(lock.name, contextError(parent), nil, nil)
 			}
 

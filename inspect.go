@@ -20,8 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file implements the operator API for inspecting and breaking locks. A sharer is a reader or a semaphore holder,
-// and a group is the set of sharers that hold one lock.
+// This file implements the operator API for inspecting and breaking locks. A group is the set of sharers (see
+// internal/lock/core/doc.go) that hold one lock.
 
 // A State is a snapshot of a lock in Redis.
 type State struct {

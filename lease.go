@@ -19,8 +19,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file implements leases. A process has one hold on a lock in Redis, which its calls use in turn, each with its
-// own Lease. The client's watchdog goroutine renews the hold (renew.go).
+// This file implements leases and the holds that they share (see the timeline in internal/lock/core/doc.go). The
+// watchdog renews each hold (renew.go).
 //
 // Unless renewed, a lease ends one safety margin before its Redis key expires, so that the work has time to stop.
 // internal/lock/core/margin_and_intervals.go defines the margin and the renewal interval.

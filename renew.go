@@ -14,9 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file keeps leases alive. One goroutine of the client, the watchdog, wakes when core.Watchdog says that something is
-// due, and starts the renewals in batches. A core.LeaseState is the watchdog's record of one held lock, and its terms are the
-// TTL and the margin.
+// This file keeps leases alive. The watchdog wakes when core.Watchdog says that something is due, and starts the
+// renewals in batches. See internal/lock/core/doc.go for the terminology.
 //
 // The interval of renewals and the margin are set in internal/lock/core/margin_and_intervals.go.
 
@@ -130,7 +129,8 @@ func (c *Client) wakeWatchdogLocked(now core.Instant) {
 		return
 	}
 
-	c.watchdogWakesAt = min(c.watchdogWakesAt, max(wake, now)) // one wake-up is enough; work that comes overdue does not make the watchdog late
+	// Suppress duplicate signals. Clamp to now, so that overdue work isn't reported as CPU starvation.
+	c.watchdogWakesAt = min(c.watchdogWakesAt, max(wake, now))
 	select {
 	case c.watchdogWakeUp <- struct{}{}:
 	default:

@@ -142,7 +142,8 @@ func (l *Lock) finalConfirmError(ctx context.Context, err error, granted core.In
 	switch {
 	case l.c.isClosed():
 		return ErrClosed
-	case hasWaitedOnlyForHolders && ranOutOfTime(ctx, err, l.c.clock.Now().Sub(granted)): // they have used up its time
+	case hasWaitedOnlyForHolders && ranOutOfTime(ctx, err, l.c.clock.Now().Sub(granted)):
+		// Contention consumed the timeout, so report ErrHeld.
 		return &HeldError{Name: l.name, Err: contextError(ctx)}
 	case !mayAskAgain || l.endsWait(err):
 		return acquireError(l.name, contextError(ctx), nil, err)

@@ -122,7 +122,8 @@ func (r *acquireRequest) resultOfGrant(reply *lockproto.AcquireReply) acquireRes
 		Fence: uint64(reply.Fence), LastReservedFence: reply.LastFence, Server: reply.ServerTime,
 		Slot: reply.Slot, Others: reply.OthersWait, IsSubscribed: r.isSubscribed,
 	}
-	return acquireResult{Reply: core.Reply{Status: core.Granted, Grant: grant}, err: errLateGrant} // the error counts only if core refuses the grant
+	// err is reported only if the grant arrived too late to use.
+	return acquireResult{Reply: core.Reply{Status: core.Granted, Grant: grant}, err: errLateGrant}
 }
 
 func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireResult {

@@ -292,7 +292,8 @@ func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 
 // adoptParts adopts a ticket's locks in name order, so the first lock decides a race between adopters.
 func adoptParts(ctx context.Context, locks []*Lock) (parts []*Lease, err error) {
-	mode := acquireMode{isReleasedByCall: true, defersMaxHold: true, until: core.Never} // Close must not release what belongs to the ticket
+	// Prevent Close from releasing these locks: a failed Adopt must restore the ticket.
+	mode := acquireMode{isReleasedByCall: true, defersMaxHold: true, until: core.Never}
 	for _, l := range locks {
 		var part *Lease
 		part, err = l.acquire(ctx, mode)
@@ -374,7 +375,7 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	c.barriers.await(ctx, c.clock, firstKey, until)
 }
 
-// A ticketSource is the source of a lock that is adopted: the owner to which Pass has given it.
+// A ticketSource acquires a lock by transferring it from the ticket's temporary owner.
 type ticketSource struct{ owner string }
 
 func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, a lockproto.Acquire) (any, error) {

@@ -20,8 +20,8 @@ import (
 // This file cleans up after calls that have returned. An unanswered request may still acquire the lock for the call's owner
 // token, and a canceled call leaves a queue position behind.
 //
-//   - An undo releases both in the background, rate-limited by a retry queue (retry_queue.go).
-//   - A cleanup barrier makes a later Try on this client wait for an undo.
+// The timeline in internal/lock/core/doc.go shows an undo and its cleanup barrier. A retry queue rate-limits the
+// requests (retry_queue.go).
 
 // An undo releases the lock or queue position that an owner has, or may still get. core.Undo decides when to retry, and the
 // server's retry queue sends the requests. The client's mutex guards it.

@@ -2,9 +2,8 @@ package core
 
 import "time"
 
-// This file decides who gets a lock next within one process. The process's calls take turns with one hold on the server,
-// which saves a request per call. The server reserves a block of fencing tokens, so each turn has its own. The owner is
-// the random token in the lock's value. In a handoff, the server grants the lock to the next process.
+// This file decides who gets a lock next within one process. A local handoff saves a request per call. See the timeline
+// in doc.go.
 
 // Limits on local handoffs.
 const (
@@ -35,7 +34,7 @@ type Hold struct {
 	Unanswered Unanswered // requests of the owner that may still run
 
 	fence, last      uint64 // the fencing token of the current turn, and the last reserved one
-	spent            uint64 // the highest fencing token that reached Raise after its turn; must not be reissued
+	spent            uint64 // the highest token from a RaiseFence that completed after its lease ended; never reissued
 	isSubscribed     bool
 	othersWait       bool
 	mayHaveLongerTTL bool // the server may keep it for longer than the TTL in Options
@@ -68,7 +67,7 @@ func (h *Hold) ChangeTerms(t Terms) {
 	h.Options.Terms = t
 }
 
-// BeginWrite records a write that the server accepts from every turn of this hold. No other call gets a turn while it may still run.
+// BeginWrite disables local handoffs during Exec: turns share an owner, so Redis would accept a delayed write.
 func (h *Hold) BeginWrite() { h.writes++ }
 
 // EndWrite records the reply to a write.

@@ -2,10 +2,8 @@ package core
 
 import "time"
 
-// This file decides when each held lock is renewed, and when its validity ends. The validity is how long the process may
-// rely on the lock: the TTL minus the safety margin. The margin and the interval are set in margin_and_intervals.go.
-// Terms are a TTL and a margin. A turn is the period in which one call holds the lock. A queue contains the calls that
-// wait for it.
+// This file decides when each held lock is renewed, and when its validity ends. The margin and the interval are set in
+// margin_and_intervals.go. See doc.go for the terminology.
 
 // An End is the reason why a lease ended.
 type End uint8

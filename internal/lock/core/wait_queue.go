@@ -6,12 +6,7 @@ import (
 )
 
 // This file is the state machine for waiting for a lock. Each event is a method of WaitQueue that returns the next Action.
-//
-//   - An owner is the token that identifies the process's queue position in Redis.
-//   - A grant tells an owner that it holds the lock. It arrives in a reply, or in a handoff notification.
-//   - In a handoff, a release assigns the lock to the next owner with a short TTL, and notifies it.
-//   - The validity is how long the process may rely on a grant: the TTL minus the safety margin.
-//   - To undo an owner is to release its lock or queue position in the background.
+// See doc.go for a timeline and the terminology.
 //
 // Server times are in microseconds (us).
 
