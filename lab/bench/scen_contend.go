@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A crowd is the group of clients that compete for one lock.
-type crowd struct {
+// A clientGroup describes the clients that compete for one lock.
+type clientGroup struct {
 	processes  int
 	clients    int           // in all, over the processes
 	goroutines int           // of each client
@@ -21,8 +21,8 @@ type crowd struct {
 }
 
 func contendedScenarios(s settings) []scenario {
-	one := crowd{processes: 1, clients: 1, goroutines: 64, per: "goroutine", settle: s.settle, length: s.oneProcess}
-	many := crowd{processes: 8, clients: 8, goroutines: 4, per: "process", settle: s.settle, length: s.processes}
+	one := clientGroup{processes: 1, clients: 1, goroutines: 64, per: "goroutine", settle: s.settle, length: s.oneProcess}
+	many := clientGroup{processes: 8, clients: 8, goroutines: 4, per: "process", settle: s.settle, length: s.processes}
 	shared := []column{
 		{"requests", "requests/hand-off", 2}, {"per acquisition", "requests/acquisition", 2}, {"jain", "Jain", 3},
 		{"max wait", "max wait ms", 1}, {"client", "client CPU µs/acq.", 1}, {"redis", "Redis CPU µs/acq.", 1},
@@ -64,7 +64,7 @@ func waitersScenario(s settings) scenario {
 		cell: func(ctx context.Context, b *bench, sys system) (sample, error) {
 			all := newSample()
 			var failures []error
-			many := crowd{processes: 4, goroutines: 1, per: "client", settle: s.settle, length: s.waiting}
+			many := clientGroup{processes: 4, goroutines: 1, per: "client", settle: s.settle, length: s.waiting}
 			for _, n := range s.waiters {
 				many.clients = n + 1 // the holder and n waiters
 				got, err := many.measure(ctx, b, sys)
@@ -86,8 +86,8 @@ func waitersScenario(s settings) scenario {
 	}
 }
 
-// jobs divides the crowd among its processes.
-func (c crowd) jobs(sys system, addr, shared string) []job {
+// jobs divides the clients among their processes.
+func (c clientGroup) jobs(sys system, addr, shared string) []job {
 	var jobs []job
 	client := 0
 	for p := range c.processes {
@@ -119,7 +119,7 @@ func (c crowd) jobs(sys system, addr, shared string) []job {
 const beforeStart = 50 * time.Millisecond
 
 // measure measures one lock with many waiters.
-func (c crowd) measure(ctx context.Context, b *bench, sys system) (sample, error) {
+func (c clientGroup) measure(ctx context.Context, b *bench, sys system) (sample, error) {
 	got := newSample()
 	err := b.withServer(ctx, func(s *server) error {
 		shared := filepath.Join(b.dir, "guard")

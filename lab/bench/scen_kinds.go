@@ -8,7 +8,7 @@ import (
 func semaphoreScenarios(s settings) []scenario {
 	names := []string{sortedSetName, "lockkeeper-rueidis", "lockkeeper-goredis"}
 	capable := func(sys system) bool { return sys.hasSemaphore }
-	busy := crowd{
+	busy := clientGroup{
 		processes: 4, clients: 64, goroutines: 1, per: "client", settle: s.slotsSettle, length: s.slotsBusy,
 		lock: lockKind{Slots: 5}, holdFor: 20 * time.Millisecond,
 	}
@@ -31,7 +31,7 @@ func multiScenarios(s settings) []scenario {
 		return freeScenario(s, fmt.Sprintf("S11-%d", names), fmt.Sprintf("a free lock of %d names taken and given back by one goroutine", names),
 			"p50", job{Lock: lockKind{Names: names}, Goroutines: 1, Keys: 64, For: s.free})
 	}
-	busy := crowd{processes: 8, clients: 8, goroutines: 1, per: "process", settle: s.settle, length: s.processes, lock: lockKind{Names: 2}}
+	busy := clientGroup{processes: 8, clients: 8, goroutines: 1, per: "process", settle: s.settle, length: s.processes, lock: lockKind{Names: 2}}
 	all := []scenario{free(2), free(8), {
 		name: "S11w", title: "one lock of 2 names, 8 processes of one goroutine; a hand-off goes to another process",
 		reps: s.reps, main: "handoffs", cell: busy.measure,

@@ -128,11 +128,11 @@ func (b *bench) withServerAt(ctx context.Context, roundTrip time.Duration, f fun
 			return f(s, s.addr)
 		}
 
-		host := new(rig.Host)
-		defer host.End()
+		tb := new(rig.StandaloneTB)
+		defer tb.End()
 
 		var proxy *redistest.Proxy
-		if err := host.Try(func() { proxy = redistest.NewProxy(host, s.Addr()) }); err != nil {
+		if err := tb.Try(func() { proxy = redistest.NewProxy(tb, s.Addr()) }); err != nil {
 			return err
 		}
 
@@ -141,7 +141,7 @@ func (b *bench) withServerAt(ctx context.Context, roundTrip time.Duration, f fun
 	})
 }
 
-// outage lets Redis fail under a crowd of callers.
+// outage makes Redis fail under load.
 func (b *bench) outage(ctx context.Context, sys system, o outage, rate float64, set settings) (sample, error) {
 	got := newSample()
 	err := b.withServerAt(ctx, o.roundTrip, func(s *server, addr string) error {

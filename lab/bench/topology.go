@@ -69,12 +69,12 @@ func (b *bench) withTopology(ctx context.Context, t topology, f func(p primaries
 
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
-	host := &rig.Host{Dir: dir}
-	defer host.End()
+	tb := &rig.StandaloneTB{Dir: dir}
+	defer tb.End()
 
 	var servers []*redistest.Server
 	var nodes []string
-	if err := host.Try(func() { servers, nodes = t.start(host) }); err != nil {
+	if err := tb.Try(func() { servers, nodes = t.start(tb) }); err != nil {
 		return err
 	}
 
@@ -90,20 +90,20 @@ func (b *bench) withTopology(ctx context.Context, t topology, f func(p primaries
 }
 
 // start starts a cluster or a Sentinel group. It returns the primaries, and the addresses that clients connect to.
-func (t topology) start(host *rig.Host) ([]*redistest.Server, []string) {
+func (t topology) start(tb *rig.StandaloneTB) ([]*redistest.Server, []string) {
 	const failureTimeout = "3600000" // in milliseconds
 	if t == cluster {
-		c := redistest.StartFailoverCluster(host)
+		c := redistest.StartFailoverCluster(tb)
 		for _, node := range c.Servers {
-			node.Do(host, "CONFIG", "SET", "cluster-node-timeout", failureTimeout)
+			node.Do(tb, "CONFIG", "SET", "cluster-node-timeout", failureTimeout)
 		}
 
 		return c.Servers[:3], c.Addrs()
 	}
 
-	group := redistest.StartSentinel(host)
+	group := redistest.StartSentinel(tb)
 	for _, sentinel := range group.Sentinels {
-		sentinel.Do(host, "SENTINEL", "SET", group.Name, "down-after-milliseconds", failureTimeout)
+		sentinel.Do(tb, "SENTINEL", "SET", group.Name, "down-after-milliseconds", failureTimeout)
 	}
 
 	return []*redistest.Server{group.Primary()}, group.Addrs()

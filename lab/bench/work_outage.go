@@ -92,18 +92,18 @@ func workCapacity(ctx context.Context, l *link, j job, sys system) error {
 	return nil
 }
 
-// workOutage is a crowd of callers. The coordinator tells when Redis fails, and when it is back.
+// workOutage runs a load generator. The coordinator tells when Redis fails, and when it is back.
 func workOutage(ctx context.Context, l *link, j job, sys system) error {
 	s, err := sys.open(j.Addr, j.TTL)
 	if err != nil {
 		return err
 	}
 
-	crowd := &rig.Crowd{
+	generator := &rig.LoadGenerator{
 		Rate: j.Rate, Command: s.(sharedSession).ownCommand,
 		Call: func(ctx context.Context, n int) error { return j.useOnce(ctx, s, n) },
 	}
-	go crowd.Run(ctx) // it ends with the process, because a library that has not recovered may never return
+	go generator.Run(ctx) // it ends with the process, because a library that has not recovered may never return
 	l.say("ready", nil)
 	var failed, back time.Time
 	if err := l.hear(ctx, "fails", &failed); err != nil {
@@ -117,18 +117,18 @@ func workOutage(ctx context.Context, l *link, j job, sys system) error {
 	var r outageResult
 	for catchUp := time.Duration(0); !r.HasRecovered && time.Since(back) < j.For; {
 		time.Sleep(rig.Moment)
-		tallies := crowd.Tallies()
+		tallies := generator.Tallies()
 		if hasPendingBefore(tallies, back) {
 			catchUp = time.Since(back)
 		}
 
 		r = judgeOutage(tallies, failed, back, time.Now())
 		r.CatchUp = catchUp
-		r.HasRecovered = time.Since(back) > max(r.Recovery+rig.InTime, catchUp)+steadyFor
+		r.HasRecovered = time.Since(back) > max(r.Recovery+rig.SuccessTimeout, catchUp)+steadyFor
 	}
 
 	l.say("result", r)
-	os.Exit(0) // the goroutine that waits for the end of the input may get no CPU beside a crowd that has not recovered
+	os.Exit(0) // the goroutine that waits for the end of the input may get no CPU if the library has not recovered
 	return nil
 }
 
@@ -142,7 +142,7 @@ func hasPendingBefore(tallies []rig.Tally, at time.Time) bool {
 	return false
 }
 
-// judgeOutage sums up the moments of a crowd.
+// judgeOutage sums up the tallies of a load generator.
 func judgeOutage(tallies []rig.Tally, failed, back, now time.Time) (r outageResult) {
 	for _, t := range tallies {
 		end := t.From.Add(rig.Moment)
@@ -155,7 +155,7 @@ func judgeOutage(tallies []rig.Tally, failed, back, now time.Time) (r outageResu
 			r.FailedCommands += t.FailedCommands
 		}
 
-		if isFinal := now.Sub(end) > rig.InTime; isFinal && !t.Works() {
+		if isFinal := now.Sub(end) > rig.SuccessTimeout; isFinal && !t.Works() {
 			r.Recovery = max(0, end.Sub(back))
 		}
 	}

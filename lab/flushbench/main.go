@@ -38,7 +38,7 @@ type options struct {
 type bench struct {
 	options
 	out        io.Writer
-	host       *rig.Host // ends the servers
+	tb         *rig.StandaloneTB // ends the servers
 	one, three *servers
 	databases  []target
 	selected   []layout
@@ -133,7 +133,7 @@ func checkList(what, list, choices string) error {
 
 func run(ctx context.Context, out io.Writer, o options) (err error) {
 	began := time.Now()
-	b := &bench{options: o.withDefaults(), out: out, host: new(rig.Host), ratios: make(map[string][]float64)}
+	b := &bench{options: o.withDefaults(), out: out, tb: new(rig.StandaloneTB), ratios: make(map[string][]float64)}
 	if err := b.check(); err != nil {
 		return err
 	}
@@ -144,14 +144,14 @@ func run(ctx context.Context, out io.Writer, o options) (err error) {
 		}
 	}
 
-	if b.host.Dir, err = os.MkdirTemp("", "flushbench-"); err != nil {
+	if b.tb.Dir, err = os.MkdirTemp("", "flushbench-"); err != nil {
 		return err
 	}
 
-	defer func() { err = errors.Join(err, os.RemoveAll(b.host.Dir)) }()
-	defer b.host.End()
+	defer func() { err = errors.Join(err, os.RemoveAll(b.tb.Dir)) }()
+	defer b.tb.End()
 
-	if err := b.host.Try(func() { b.one = b.connect("one server", redistest.Start(b.host)) }); err != nil {
+	if err := b.tb.Try(func() { b.one = b.connect("one server", redistest.Start(b.tb)) }); err != nil {
 		return err
 	}
 

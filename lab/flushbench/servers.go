@@ -42,13 +42,13 @@ func (b *bench) connect(name string, started ...*redistest.Server) *servers {
 	s := &servers{name: name}
 	for _, server := range started {
 		primary := redis.NewClient(&redis.Options{Addr: server.Addr(), ReadTimeout: time.Minute})
-		b.host.Cleanup(func() { _ = primary.Close() }) // all requests have ended
+		b.tb.Cleanup(func() { _ = primary.Close() }) // all requests have ended
 		s.addrs = append(s.addrs, server.Addr())
 		s.primaries = append(s.primaries, primary)
 	}
 
 	s.rdb = redis.NewUniversalClient(&redis.UniversalOptions{Addrs: s.addrs, ReadTimeout: time.Minute})
-	b.host.Cleanup(func() { _ = s.rdb.Close() }) // likewise
+	b.tb.Cleanup(func() { _ = s.rdb.Close() }) // likewise
 	return s
 }
 
@@ -56,7 +56,7 @@ func (b *bench) connect(name string, started ...*redistest.Server) *servers {
 func (b *bench) oneAndThree() ([]*servers, error) {
 	var err error
 	if b.three == nil {
-		err = b.host.Try(func() { b.three = b.connect("3 primaries", redistest.StartCluster(b.host, 3, 0)...) })
+		err = b.tb.Try(func() { b.three = b.connect("3 primaries", redistest.StartCluster(b.tb, 3, 0)...) })
 	}
 
 	return []*servers{b.one, b.three}, err
@@ -109,18 +109,18 @@ type target struct {
 // startDatabases starts the databases of -db, which run until the run ends.
 func (b *bench) startDatabases(ctx context.Context, kinds []sqlfence.Dialect) error {
 	for _, kind := range kinds {
-		db, err := database.Start(ctx, kind, b.host.Dir)
+		db, err := database.Start(ctx, kind, b.tb.Dir)
 		if err != nil {
 			return err
 		}
 
-		b.host.Cleanup(func() { _ = db.Close() }) // its data is of no use any more
+		b.tb.Cleanup(func() { _ = db.Close() }) // its data is of no use any more
 		pool, err := database.Open(db.URL)
 		if err != nil {
 			return err
 		}
 
-		b.host.Cleanup(func() { _ = pool.Close() }) // likewise
+		b.tb.Cleanup(func() { _ = pool.Close() }) // likewise
 		b.databases = append(b.databases, target{db, pool})
 	}
 

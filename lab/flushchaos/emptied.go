@@ -78,7 +78,7 @@ func (r *run) emptyAndHold(ctx context.Context, mode writeMode) (rows, error) {
 	}
 
 	var lastNumbers []int64
-	for _, w := range r.choir.writers {
+	for _, w := range r.writerPool.writers {
 		lastNumbers = append(lastNumbers, w.next)
 		w.enterLoss()
 	}
@@ -116,7 +116,7 @@ func (r *run) writeAfterHold(ctx context.Context, held rows) error {
 	}
 
 	return r.checkRowsKept(ctx, held, func(key string) bool {
-		return !slices.ContainsFunc(r.choir.writers, func(w *writer) bool { return w.written[key] })
+		return !slices.ContainsFunc(r.writerPool.writers, func(w *writer) bool { return w.written[key] })
 	})
 }
 

@@ -65,12 +65,12 @@ func (r *run) writeDuring(ctx context.Context, mode writeMode, steps ...func(con
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
 
-	r.choir.start(ctx, mode)
+	r.writerPool.start(ctx, mode)
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = steps[i](ctx)
 	}
 
-	return errors.Join(err, r.choir.finish())
+	return errors.Join(err, r.writerPool.finish())
 }
 
 func awaitWriteSpan(ctx context.Context) error { return pause(ctx, writeSpan) }

@@ -44,7 +44,7 @@ func (r *takeRun) followFaults() []fault {
 	onAllNodes := func(name string, command ...string) fault {
 		return r.servers.newFault(name, func(*nemesis) {
 			for _, node := range r.servers.nodes {
-				node.Do(&r.servers.host, command...)
+				node.Do(&r.servers.tb, command...)
 			}
 		})
 	}

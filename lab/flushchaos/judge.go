@@ -48,7 +48,7 @@ func (r *run) compareRows(ctx context.Context) (*picture, error) {
 	v := &r.verdict
 	v.keys, v.rows, v.gone, v.leftovers = len(p.good)+len(p.bad), len(all), 0, 0
 	deleted := make(map[string]bool)
-	for _, w := range r.choir.writers {
+	for _, w := range r.writerPool.writers {
 		maps.Copy(deleted, w.deleted)
 		v.ledger(w, p)
 	}
@@ -73,7 +73,7 @@ func (r *run) judge(ctx context.Context) error {
 	}
 
 	v, planted := &r.verdict, make(map[string]bool)
-	for _, w := range r.choir.writers {
+	for _, w := range r.writerPool.writers {
 		maps.Copy(planted, w.planted)
 	}
 
@@ -214,7 +214,7 @@ const mostViolations = 15
 
 func (r *run) printMirrorFigures(line func(format string, args ...any), v *verdict) {
 	confirmed, unknown, deletes, mended := 0, 0, 0, 0
-	for _, w := range r.choir.writers {
+	for _, w := range r.writerPool.writers {
 		confirmed += w.confirmed
 		unknown += w.unknown
 		deletes += w.deletes

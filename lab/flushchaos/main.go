@@ -86,7 +86,7 @@ func (silent) Printf(context.Context, string, ...any) {}
 var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": sqlfence.Postgres, "mariadb": sqlfence.MariaDB, "mysql": sqlfence.MySQL}
 
 // errViolated is the error of a run that has found violations.
-var errViolated = errors.New("promises were broken, see above")
+var errViolated = errors.New("invariants were violated, see above")
 
 // chaos runs the chaos on each database in turn.
 func chaos(ctx context.Context, w io.Writer, o options) error {

@@ -49,7 +49,7 @@ func (r *run) restartFromSnapshot(ctx context.Context) error {
 		return err
 	}
 
-	for _, w := range r.choir.writers {
+	for _, w := range r.writerPool.writers {
 		w.enterLoss()
 	}
 
@@ -106,7 +106,7 @@ func (r *run) deleteRevivedKeys(ctx context.Context, before *picture) error {
 
 	for key := range now.good {
 		if key[0] == 'x' {
-			r.choir.writers[0].deleted[key] = true
+			r.writerPool.writers[0].deleted[key] = true
 		}
 
 		if !before.good[key] || key[0] == 'x' {

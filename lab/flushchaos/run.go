@@ -27,16 +27,16 @@ type run struct {
 	out io.Writer
 	dir string
 
-	redis  *rig.Redis
-	rdb    *redis.Client
-	db     *database.Database
-	sql    *sql.DB
-	sink   *flush.SQL
-	engine *flush.Engine      // for an operator's requests
-	locks  *lockkeeper.Client // for the status
-	rng    *rand.Rand         // for the episodes
-	fleet  *fleet
-	choir  *choir
+	redis      *rig.Redis
+	rdb        *redis.Client
+	db         *database.Database
+	sql        *sql.DB
+	sink       *flush.SQL
+	engine     *flush.Engine      // for an operator's requests
+	locks      *lockkeeper.Client // for the status
+	rng        *rand.Rand         // for the episodes
+	fleet      *fleet
+	writerPool *writerPool
 
 	mu      sync.Mutex // guards faults and verbose output
 	faults  map[string]int
@@ -78,11 +78,11 @@ func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (err error) {
 		return err
 	}
 
-	if r.choir, err = newChoir(r.redis.Addr(), r.writers, r.seed); err != nil {
+	if r.writerPool, err = newWriterPool(r.redis.Addr(), r.writers, r.seed); err != nil {
 		return err
 	}
 
-	defer r.choir.closeClients()
+	defer r.writerPool.closeClients()
 
 	if err = r.playEpisodes(ctx); err == nil {
 		err = r.storm(ctx)
@@ -139,7 +139,7 @@ func (r *run) storm(ctx context.Context) error {
 		}
 	}
 
-	r.choir.start(ctx, writeAndPlant)
+	r.writerPool.start(ctx, writeAndPlant)
 	faulty, calm := context.WithCancel(ctx)
 	defer calm()
 
@@ -158,7 +158,7 @@ func (r *run) storm(ctx context.Context) error {
 
 	err := r.wait(ctx, ends)
 	// The writers finish while faults still happen.
-	err = errors.Join(err, r.choir.finish())
+	err = errors.Join(err, r.writerPool.finish())
 	calm()
 	for range sorts {
 		err = errors.Join(err, <-ends)
@@ -191,7 +191,7 @@ func (r *run) wait(ctx context.Context, ends chan error) error {
 	for {
 		select {
 		case <-half:
-			close(r.choir.middle)
+			close(r.writerPool.middle)
 		case <-end:
 			if r.fleet.refusedBoth() || time.Now().After(last) {
 				return nil

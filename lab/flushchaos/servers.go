@@ -51,7 +51,7 @@ func (a access) sentinelConfig() *lockkeeper.Sentinel {
 
 // servers are the Redis of a takeRun, and its faults.
 type servers struct {
-	host   rig.Host
+	tb     rig.StandaloneTB
 	access access
 	faults []fault
 
@@ -60,19 +60,19 @@ type servers struct {
 	hotKeys []string // their slots and primaries get the faults of a cluster
 }
 
-// startServers starts Redis. The caller has to end the host, also after an error.
+// startServers starts Redis. The caller must call tb.End, even after an error.
 func startServers(t topology, dir string, hotKeys []string) (*servers, error) {
-	s := &servers{host: rig.Host{Dir: dir}, hotKeys: hotKeys}
+	s := &servers{tb: rig.StandaloneTB{Dir: dir}, hotKeys: hotKeys}
 	start := map[topology]func(){oneServer: s.startOne, sentinel: s.startSentinel, cluster: s.startCluster}[t]
 	if start == nil {
 		return s, fmt.Errorf("unknown kind of Redis %q: use %s, %s or %s", t, oneServer, sentinel, cluster)
 	}
 
-	return s, s.host.Try(start)
+	return s, s.tb.Try(start)
 }
 
 func (s *servers) newFault(name string, strike func(n *nemesis)) fault {
-	return fault{name, func(n *nemesis, _ context.Context) error { return s.host.Try(func() { strike(n) }) }}
+	return fault{name, func(n *nemesis, _ context.Context) error { return s.tb.Try(func() { strike(n) }) }}
 }
 
 func (s *servers) addFault(name string, strike func(n *nemesis)) {
@@ -80,7 +80,7 @@ func (s *servers) addFault(name string, strike func(n *nemesis)) {
 }
 
 func (s *servers) startOne() {
-	server := redistest.Start(&s.host, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	server := redistest.Start(&s.tb, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	s.access.Servers, s.nodes = []string{server.Addr()}, []*redistest.Server{server}
 	s.addFault("Redis killed", func(*nemesis) {
 		server.Kill()
@@ -89,11 +89,11 @@ func (s *servers) startOne() {
 }
 
 func (s *servers) startSentinel() {
-	group := redistest.StartSentinel(&s.host)
+	group := redistest.StartSentinel(&s.tb)
 	// With half a second, the Sentinels can give up a new primary at once, and then promote a replica of the one
 	// before. Then Redis really goes back in time, and the job holds.
 	for _, server := range group.Sentinels {
-		server.Do(&s.host, "SENTINEL", "SET", group.Name, "down-after-milliseconds", "2000", "failover-timeout", "5000")
+		server.Do(&s.tb, "SENTINEL", "SET", group.Name, "down-after-milliseconds", "2000", "failover-timeout", "5000")
 	}
 
 	s.access.Sentinels = group.Addrs()
@@ -103,7 +103,7 @@ func (s *servers) startSentinel() {
 
 	s.addFault("failover: SENTINEL FAILOVER", func(*nemesis) {
 		old := group.Primary()
-		redistest.WaitFor(&s.host, "a Sentinel has made a failover", func() bool {
+		redistest.WaitFor(&s.tb, "a Sentinel has made a failover", func() bool {
 			group.Sentinels[0].Try("SENTINEL", "FAILOVER", group.Name) // it refuses while one is going on
 			time.Sleep(time.Second)
 			return group.Primary() != old
@@ -117,7 +117,7 @@ func (s *servers) startSentinel() {
 }
 
 func (s *servers) startCluster() {
-	c := redistest.StartFailoverCluster(&s.host)
+	c := redistest.StartFailoverCluster(&s.tb)
 	s.access.Servers, s.nodes, s.cluster = c.Addrs(), c.Servers, c
 	s.addFault("slot moved", func(n *nemesis) {
 		key := s.anyHotKey(n)
@@ -133,7 +133,7 @@ func (s *servers) startCluster() {
 	s.addFault("failover: primary killed inside a pipeline", func(n *nemesis) {
 		key := s.anyHotKey(n)
 		primary := c.Primary(key)
-		primary.Do(&s.host, "CLIENT", "PAUSE", "120000", "WRITE")
+		primary.Do(&s.tb, "CLIENT", "PAUSE", "120000", "WRITE")
 		time.Sleep(2 * passEvery) // the other primaries run their parts of the next pipeline
 		primary.Kill()
 		c.Primary(key) // waits for the new one
@@ -143,7 +143,7 @@ func (s *servers) startCluster() {
 		key := s.anyHotKey(n)
 		primary := c.Primary(key)
 		if n.fleet.follows {
-			primary.Do(&s.host, "CLIENT", "PAUSE", "120000", "WRITE")
+			primary.Do(&s.tb, "CLIENT", "PAUSE", "120000", "WRITE")
 			c.Heal() // waits until the replica has all writes
 		}
 

@@ -61,7 +61,7 @@ func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err erro
 	}
 
 	r.servers, err = startServers(cmp.Or(r.take, r.follow), r.dir, hotKeys)
-	defer r.servers.host.End()
+	defer r.servers.tb.End()
 
 	if err != nil {
 		return err

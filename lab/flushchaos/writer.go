@@ -282,45 +282,45 @@ func (w *writer) mend(ctx context.Context) error {
 	return nil
 }
 
-// A choir is all writers.
-type choir struct {
+// A writerPool starts and stops all writers together.
+type writerPool struct {
 	writers      []*writer
 	middle, stop chan struct{}
 	running      sync.WaitGroup
 	errs         []error
 }
 
-func newChoir(redisAddr string, n int, seed uint64) (*choir, error) {
-	c := &choir{middle: make(chan struct{}), errs: make([]error, n)}
+func newWriterPool(redisAddr string, n int, seed uint64) (*writerPool, error) {
+	p := &writerPool{middle: make(chan struct{}), errs: make([]error, n)}
 	for i := range n {
 		w, err := newWriter(redisAddr, i, seed)
 		if err != nil {
 			return nil, err
 		}
 
-		c.writers = append(c.writers, w)
+		p.writers = append(p.writers, w)
 	}
 
-	return c, nil
+	return p, nil
 }
 
-func (c *choir) start(ctx context.Context, mode writeMode) {
-	c.stop = make(chan struct{})
-	for i, w := range c.writers {
+func (p *writerPool) start(ctx context.Context, mode writeMode) {
+	p.stop = make(chan struct{})
+	for i, w := range p.writers {
 		w.mode = mode
-		c.running.Go(func() { c.errs[i] = w.run(ctx, c.middle, c.stop) })
+		p.running.Go(func() { p.errs[i] = w.run(ctx, p.middle, p.stop) })
 	}
 }
 
 // finish ends the writers and waits for them. After it, the ledgers can be read.
-func (c *choir) finish() error {
-	close(c.stop)
-	c.running.Wait()
-	return errors.Join(c.errs...)
+func (p *writerPool) finish() error {
+	close(p.stop)
+	p.running.Wait()
+	return errors.Join(p.errs...)
 }
 
-func (c *choir) closeClients() {
-	for _, w := range c.writers {
+func (p *writerPool) closeClients() {
+	for _, w := range p.writers {
 		_ = w.rdb.Close() // all requests have ended
 	}
 }

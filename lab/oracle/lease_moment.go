@@ -6,21 +6,21 @@ package oracle
 // history.
 const mostOnce = 4
 
-// crowd stands for any owner of which nothing else is known. It does not matter which one has the
+// anyOwner stands for any owner of which nothing else is known. It does not matter which one has the
 // lock.
-const crowd = -1
+const anyOwner = -1
 
 // A moment is the sum of all instants of a history so far. It depends on nothing else.
 type moment struct {
-	before  *moment
-	open    []*request // requests without an answer that may run
-	refused []*request // requests that are refused, and not over yet
-	crowd   Time       // when a life of the crowd may end first; Never if there can be none
-	now     Time       // leases that may end at this time or sooner may have ended
-	passed  Time       // leases that must have ended by this time have ended
+	before      *moment
+	open        []*request // requests without an answer that may run
+	refused     []*request // requests that are refused, and not over yet
+	anyOwnerEnd Time       // when a life of anyOwner may end first; Never if there can be none
+	now         Time       // leases that may end at this time or sooner may have ended
+	passed      Time       // leases that must have ended by this time have ended
 }
 
-var beginning = &moment{crowd: Never, now: nothing, passed: nothing}
+var beginning = &moment{anyOwnerEnd: Never, now: nothing, passed: nothing}
 
 // moments gives each instant its moment, and picks the requests that states remember.
 func moments(events []*event) {
@@ -63,9 +63,9 @@ func (m *moment) after(e *event) moment {
 		*list = without(*list, e.request)
 	case joins:
 		next.open = without(m.open, e.request)
-		next.crowd = min(m.crowd, e.request.life.opens)
+		next.anyOwnerEnd = min(m.anyOwnerEnd, e.request.life.opens)
 		if e.request.mine.leaves {
-			next.crowd = nothing // its own release may end its life at any time
+			next.anyOwnerEnd = nothing // its own release may end its life at any time
 		}
 	case reaches:
 		next.now = e.from

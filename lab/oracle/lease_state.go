@@ -95,8 +95,8 @@ func (s *state) unseen() {
 			todo = s.add(p.free(), todo)
 		}
 
-		if p.owner == 0 && s.crowd != Never {
-			todo = s.add(possession{crowd, life{s.crowd, Never}, p.used, p.unmet}, todo)
+		if p.owner == 0 && s.anyOwnerEnd != Never {
+			todo = s.add(possession{anyOwner, life{s.anyOwnerEnd, Never}, p.used, p.unmet}, todo)
 		}
 
 		for _, r := range s.open {
@@ -113,7 +113,7 @@ func (s *state) unseen() {
 }
 
 func (s *state) mayChange(p possession) bool {
-	return s.mayEnd(p) || p.owner == 0 && s.crowd != Never ||
+	return s.mayEnd(p) || p.owner == 0 && s.anyOwnerEnd != Never ||
 		slices.ContainsFunc(s.open, func(r *request) bool { return s.mayRun(r, p) })
 }
 

@@ -12,7 +12,7 @@ type Time int64
 // Never is later than everything.
 const Never Time = math.MaxInt64
 
-// A Violation is a promise that was broken.
+// A Violation describes an event that breaks an invariant.
 type Violation struct {
 	Oracle string // O1 to O10
 	Lock   string // "" is none

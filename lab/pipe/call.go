@@ -41,63 +41,63 @@ type callKey struct{}
 
 // begin records the start of a call.
 func (k *worker) begin(p *process, how, lock string) *call {
-	w := k.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim := k.sim
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.calls++
-	w.note(p.name, "calls "+how+" for", lock, "")
-	return &call{k: k, p: p, id: w.calls, how: how, lock: lock, from: w.now()}
+	sim.calls++
+	sim.note(p.name, "calls "+how+" for", lock, "")
+	return &call{k: k, p: p, id: sim.calls, how: how, lock: lock, from: sim.now()}
 }
 
 // serve records that the call has got the lock.
 func (c *call) serve() {
-	w := c.k.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim := c.k.sim
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	c.got = true
 	c.waited(true)
-	w.history.answers = append(w.history.answers, oracle.Answer{
-		Lock: c.lock, Who: c.p.name, At: w.now(), Said: "granted", Allowed: []string{"granted"},
+	sim.history.answers = append(sim.history.answers, oracle.Answer{
+		Lock: c.lock, Who: c.p.name, At: sim.now(), Said: "granted", Allowed: []string{"granted"},
 	})
 }
 
-// waited records the wait of the call. w.mu must be held.
+// waited records the wait of the call. sim.mu must be held.
 func (c *call) waited(served bool) {
 	if c.how == byTry {
 		return
 	}
 
-	w := c.k.w
-	w.history.waits = append(w.history.waits, oracle.Wait{
-		Lock: c.lock, Who: c.p.name, Call: c.id, From: c.from, To: w.now(), Served: served,
+	sim := c.k.sim
+	sim.history.waits = append(sim.history.waits, oracle.Wait{
+		Lock: c.lock, Who: c.p.name, Call: c.id, From: c.from, To: sim.now(), Served: served,
 	})
 }
 
 // fail records the error of a call that got no lock, and the errors that it was allowed to get.
 func (c *call) fail(ctx context.Context, err error) {
-	w := c.k.w
-	if late := time.Duration(w.now() - c.latestReturn(ctx)); late > 22*time.Millisecond { // rueidisconn waits 20 ms for its client
-		w.odd(c.p.name, c.lock, fmt.Sprintf("returns %s after its deadline: %v", late, err))
+	sim := c.k.sim
+	if late := time.Duration(sim.now() - c.latestReturn(ctx)); late > 22*time.Millisecond { // rueidisconn waits 20 ms for its client
+		sim.reportViolation(c.p.name, c.lock, fmt.Sprintf("returns %s after its deadline: %v", late, err))
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	c.waited(false)
-	if n := len(w.history.waits); n > 0 && c.how != byTry && w.ctx.Err() != nil {
-		w.history.waits[n-1].To = oracle.Never // the call waited until the end of the history
+	if n := len(sim.history.waits); n > 0 && c.how != byTry && sim.ctx.Err() != nil {
+		sim.history.waits[n-1].To = oracle.Never // the call waited until the end of the history
 	}
 
 	said := saidBy(err)
-	w.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
-	w.history.answers = append(w.history.answers, oracle.Answer{
-		Lock: c.lock, Who: c.p.name, At: w.now(), Said: said, Allowed: c.allowed(ctx),
+	sim.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
+	sim.history.answers = append(sim.history.answers, oracle.Answer{
+		Lock: c.lock, Who: c.p.name, At: sim.now(), Said: said, Allowed: c.allowed(ctx),
 	})
 }
 
-// allowed returns the errors that are true for a call that got no lock. w.mu must be held.
+// allowed returns the errors that are true for a call that got no lock. sim.mu must be held.
 //
 // A batch carries the context of only one of its callers. So any request for this lock that the process batched during
 // the call may have been the call's own.
@@ -115,26 +115,26 @@ func (c *call) allowed(ctx context.Context) []string {
 }
 
 func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
-	w, p := c.k.w, c.p
-	now := w.now()
+	sim, p := c.k.sim, c.p
+	now := sim.now()
 	if p.closing {
 		all = append(all, "closed")
 	}
 
 	over := ctx.Err() != nil || now >= c.deadline(ctx)
-	mayLackReplica := c.countsReplicas() && w.awayFrom <= now && c.from <= w.awayTo
-	mayConnectTooLong := c.how == byTry && c.countsReplicas() && c.told == toldGranted && w.isTooFarToConfirm()
+	mayLackReplica := c.countsReplicas() && sim.awayFrom <= now && c.from <= sim.awayTo
+	mayConnectTooLong := c.how == byTry && c.countsReplicas() && c.told == toldGranted && sim.isTooFarToConfirm()
 	switch {
 	case c.how == byRun:
-	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry), mayConnectTooLong:
+	case over && (c.countsReplicas() || sim.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry), mayConnectTooLong:
 		all = append(all, "unavailable")
 	}
 
-	if over && c.from < max(p.born+oracle.Time(10*w.latency), p.firstReply) { // it connects, and InProcess has told it that the server is near
+	if over && c.from < max(p.born+oracle.Time(10*sim.latency), p.firstReply) { // it connects, and InProcess has told it that the server is near
 		all = append(all, "unavailable")
 	}
 
-	if w.maxQueue > 0 && (c.how == byAcquire || c.how == byDo) {
+	if sim.maxQueue > 0 && (c.how == byAcquire || c.how == byDo) {
 		all = append(all, "full")
 	}
 
@@ -142,7 +142,7 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 		switch {
 		case c.told == toldHeld:
 			all = append(all, "held")
-		case w.harmed(p.name, c.from, now):
+		case sim.inFaultWindow(p.name, c.from, now):
 			all = append(all, "unavailable")
 		}
 
@@ -170,20 +170,20 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 
 // isTooFarToConfirm reports whether the wait for replicas can run out on a healthy server. It has the time of one renewal,
 // and may need a new connection.
-func (w *world) isTooFarToConfirm() bool {
-	shortest := slices.Min(w.ttls)
-	if w.halves {
+func (sim *simulation) isTooFarToConfirm() bool {
+	shortest := slices.Min(sim.ttls)
+	if sim.halves {
 		shortest /= 2
 	}
 
-	return core.RenewTimeout(shortest) < (breaker.TripsToConnect+1)*2*w.latency
+	return core.RenewTimeout(shortest) < (breaker.TripsToConnect+1)*2*sim.latency
 }
 
 // allowedAtEnd is allowed for a waiting call whose context has ended.
 func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
-	w, p := c.k.w, c.p
+	sim, p := c.k.sim, c.p
 	l := p.on(c.lock)
-	if c.told != toldHeld || w.mix != nil {
+	if c.told != toldHeld || sim.mix != nil {
 		all = append(all, "ended") // before the server could answer for the place that the call had in the end
 	}
 
@@ -197,20 +197,20 @@ func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 
 	hasNewestFailed := l.failedSent > l.answeredSent && l.holds == 0 && l.until < l.failed // and no hand-off has brought the lock since
 	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at || hasNewestFailed
-	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && w.harmed(p.name, c.from, now) {
+	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && sim.inFaultWindow(p.name, c.from, now) {
 		all = append(all, "unavailable")
 	}
 
-	if (c.countsReplicas() || w.sentinel) && l.told != toldNothing { // it may have left the line shortly before its deadline
+	if (c.countsReplicas() || sim.sentinel) && l.told != toldNothing { // it may have left the line shortly before its deadline
 		all = append(all, "held")
 	}
 
-	if w.mix != nil { // a process has several places in the line, and l has only the last answer to any of them
+	if sim.mix != nil { // a process has several places in the line, and l has only the last answer to any of them
 		if l.told != toldNothing {
 			all = append(all, "held")
 		}
 
-		if w.harmed(p.name, c.from, now) || l.ranLate >= c.from {
+		if sim.inFaultWindow(p.name, c.from, now) || l.ranLate >= c.from {
 			all = append(all, "unavailable")
 		}
 	}

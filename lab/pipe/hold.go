@@ -34,7 +34,7 @@ const mostWork = 2 * time.Second
 
 // hold does some work under a lease.
 func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
-	h := k.w.takes(c, lease)
+	h := k.sim.takes(c, lease)
 	c.checkGrant(h)
 	k.work(c, h)
 	return h
@@ -43,7 +43,7 @@ func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 // work makes the steps of a hold.
 func (k *worker) work(c *call, h *hold) {
 	lease := h.lease
-	ttl := min(k.w.ttlOf(c.lock), mostWork)
+	ttl := min(k.sim.ttlOf(c.lock), mostWork)
 	until := time.Now().Add(k.length(ttl))
 	for time.Now().Before(until) || k.rng.IntN(2) == 0 {
 		if !k.step(c, h) {
@@ -51,13 +51,13 @@ func (k *worker) work(c *call, h *hold) {
 		}
 
 		switch n := k.rng.IntN(100); {
-		case n < 10 && k.w.pause > 0 && k.w.lossy: // a lease that is renewed so rarely would outlast the pause
-			if lease.Extend(context.Background(), 9*k.w.pause) == nil {
-				k.until(h, 2*k.w.pause)
+		case n < 10 && k.sim.pause > 0 && k.sim.lossy: // a lease that is renewed so rarely would outlast the pause
+			if lease.Extend(context.Background(), 9*k.sim.pause) == nil {
+				k.until(h, 2*k.sim.pause)
 			}
-		case n >= 70 && k.w.mix != nil:
+		case n >= 70 && k.sim.mix != nil:
 			k.exec(lease, h)
-		case n >= 60 && k.w.mix != nil:
+		case n >= 60 && k.sim.mix != nil:
 			k.nest(c, h)
 		case n < 20 && !lease.IsReader():
 			k.store(c, h, ttl)
@@ -69,7 +69,7 @@ func (k *worker) work(c *call, h *hold) {
 		case n < 50:
 			k.until(h, min(time.Until(until), ttl/8))
 		default:
-			k.until(h, upTo(k.rng, k.w.length))
+			k.until(h, upTo(k.rng, k.sim.length))
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (k *worker) work(c *call, h *hold) {
 func (k *worker) length(ttl time.Duration) time.Duration {
 	switch n := k.rng.IntN(100); {
 	case n < 80:
-		return upTo(k.rng, k.w.length)
+		return upTo(k.rng, k.sim.length)
 	case n < 95:
 		return upTo(k.rng, ttl/10)
 	}
@@ -97,20 +97,20 @@ func (k *worker) step(c *call, h *hold) bool {
 		return false
 	}
 
-	w := k.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim := k.sim
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	now := w.now()
-	w.history.steps = append(w.history.steps, oracle.Step{
+	now := sim.now()
+	sim.history.steps = append(sim.history.steps, oracle.Step{
 		Lock: c.lock, Who: c.p.name, Owner: h.Owner, Fence: h.Fence, At: now,
 	})
-	if g, ok := w.server.grants(c.lock)[h.Owner]; !w.lossy && (!ok || g.slot != h.Slot) && !c.p.closing {
-		w.oddLocked(c.p.name, c.lock, fmt.Sprintf("works in the slot %d, which the server has not given to %s", h.Slot, h.Owner))
+	if g, ok := sim.server.grants(c.lock)[h.Owner]; !sim.lossy && (!ok || g.slot != h.Slot) && !c.p.closing {
+		sim.reportViolationLocked(c.p.name, c.lock, fmt.Sprintf("works in the slot %d, which the server has not given to %s", h.Slot, h.Owner))
 	}
 
 	if now >= h.owner.carried(now) { // the last instant itself is too late, because the fake clock is exact
-		w.history.odd = append(w.history.odd, oracle.Violation{
+		sim.history.violations = append(sim.history.violations, oracle.Violation{
 			Oracle: "O8", Lock: c.lock, At: now, Text: c.p.name + " was told that its lease is valid, although it has ended",
 		})
 	}
@@ -122,7 +122,7 @@ func (k *worker) step(c *call, h *hold) bool {
 // transactions. It does not check the lease meanwhile, and may take longer than the lease lives, like
 // a process that was stopped. Then only the fence protects the row.
 func (k *worker) store(c *call, h *hold, ttl time.Duration) {
-	w, lease, resource := k.w, h.lease, c.lock
+	sim, lease, resource := k.sim, h.lease, c.lock
 	if c.slots > 0 {
 		resource += "/" + strconv.Itoa(h.Slot)
 	}
@@ -131,8 +131,8 @@ func (k *worker) store(c *call, h *hold, ttl time.Duration) {
 	defer cancel()
 
 	read := func() int64 {
-		base := w.table.read(resource)
-		think := upTo(k.rng, k.w.length)
+		base := sim.table.read(resource)
+		think := upTo(k.rng, k.sim.length)
 		if k.rng.IntN(30) == 0 {
 			think = upTo(k.rng, 2*ttl)
 		}
@@ -141,18 +141,18 @@ func (k *worker) store(c *call, h *hold, ttl time.Duration) {
 		return base
 	}
 	var base int64
-	if w.flaw == claimLate {
+	if sim.flaw == claimLate {
 		base = read()
 	}
 
 	for repairs := 0; ; repairs++ {
-		claim, seen, ok := w.table.claim(resource, uint64(lease.Fence()), lease.Owner())
+		claim, seen, ok := sim.table.claim(resource, uint64(lease.Fence()), lease.Owner())
 		if ok {
-			if w.flaw != claimLate {
+			if sim.flaw != claimLate {
 				base = read()
 			}
 
-			w.table.write(claim, c.p.name, base, base+1)
+			sim.table.write(claim, c.p.name, base, base+1)
 			return
 		}
 
@@ -162,17 +162,17 @@ func (k *worker) store(c *call, h *hold, ttl time.Duration) {
 	}
 }
 
-func (w *world) ttlOf(key string) time.Duration {
-	return w.ttls[int(key[len(key)-1]-'0')]
+func (sim *simulation) ttlOf(key string) time.Duration {
+	return sim.ttls[int(key[len(key)-1]-'0')]
 }
 
 // takes records the start of a hold.
-func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
+func (sim *simulation) takes(c *call, lease *lockkeeper.Lease) *hold {
 	h := &hold{lease: lease}
 	stale := lease.Err() != nil
-	w.mu.Lock()
-	now := w.now()
-	h.owner = w.owner(c.p, c.lock, baseOf(lease.Owner()))
+	sim.mu.Lock()
+	now := sim.now()
+	h.owner = sim.owner(c.p, c.lock, baseOf(lease.Owner()))
 	if h.owner.believed == 0 {
 		h.owner.believed = now
 	}
@@ -182,27 +182,27 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 		Slots: c.slots, Slot: lease.Slot(),
 	}
 	h.owner.turn = h
-	w.history.holds = append(w.history.holds, h)
+	sim.history.holds = append(sim.history.holds, h)
 	if c.p.on(c.lock).holds++; stale {
 		h.ends(now - 1) // the lease had ended before the call got it
 		h.lost = errors.Is(lease.Err(), lockkeeper.ErrLost)
 	}
 
 	if stale && c.how == byTry && !c.p.closing {
-		w.history.odd = append(w.history.odd, oracle.Violation{
+		sim.history.violations = append(sim.history.violations, oracle.Violation{
 			Oracle: "O7", Lock: c.lock, At: now, Text: c.p.name + " got a lease by Try that has already ended",
 		})
 	}
 
-	w.note(c.p.name, "HAS", c.lock, lease.Owner()+" fence "+lease.Fence().String())
-	w.mu.Unlock()
+	sim.note(c.p.name, "HAS", c.lock, lease.Owner()+" fence "+lease.Fence().String())
+	sim.mu.Unlock()
 
 	bound, cancel := lease.Bind(context.Background())
 	noted := make(chan struct{})
 	stop := context.AfterFunc(bound, func() {
 		defer close(noted)
 
-		w.loses(c, h, context.Cause(bound))
+		sim.loses(c, h, context.Cause(bound))
 	})
 	h.watch = func() {
 		if !stop() {
@@ -215,11 +215,11 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 }
 
 // loses records that the lease has ended before the work.
-func (w *world) loses(c *call, h *hold, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) loses(c *call, h *hold, err error) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	now := w.now()
+	now := sim.now()
 	if h.over {
 		return
 	}
@@ -233,27 +233,27 @@ func (w *world) loses(c *call, h *hold, err error) {
 		}
 	}
 
-	w.note(c.p.name, "loses", c.lock, err.Error())
+	sim.note(c.p.name, "loses", c.lock, err.Error())
 }
 
 // finish records the end of the hold, unless the lease has already ended.
-func (h *hold) finish(w *world) {
+func (h *hold) finish(sim *simulation) {
 	lost, left := h.lease.Err(), time.Until(h.lease.Deadline())
 	h.watch()
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	if h.over {
 		return
 	}
 
-	h.ends(w.now())
+	h.ends(sim.now())
 	h.until = h.To + oracle.Time(left)
 	h.lost = errors.Is(lost, lockkeeper.ErrLost)
-	w.note(h.Who, "is done with", h.Lock, h.Owner)
+	sim.note(h.Who, "is done with", h.Lock, h.Owner)
 }
 
-// ends sets the end of the hold. w.mu must be held.
+// ends sets the end of the hold. sim.mu must be held.
 func (h *hold) ends(now oracle.Time) { h.over, h.To = true, now }
 
 // soon is the longest pause before a failed request is repeated.
@@ -263,19 +263,19 @@ const soon = 100 * time.Millisecond
 const hurriedRelease = 1500 * time.Millisecond
 
 // gaveBack records the result of a release, and the results that were allowed.
-func (w *world) gaveBack(c *call, h *hold, err error) {
+func (sim *simulation) gaveBack(c *call, h *hold, err error) {
 	c.checkMaxHold(h)
 	c.countPairs(h)
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.given++
+	sim.given++
 	said := "released"
 	if err != nil {
 		said = saidBy(err)
 	}
 
-	a := oracle.Answer{Lock: c.lock, Who: c.p.name, At: w.now(), Said: said}
+	a := oracle.Answer{Lock: c.lock, Who: c.p.name, At: sim.now(), Said: said}
 	left := h.until - a.At
 	switch {
 	case h.lost && c.how == byRun && c.p.on(c.lock).refused >= h.From: // the election has asked again since
@@ -284,9 +284,9 @@ func (w *world) gaveBack(c *call, h *hold, err error) {
 		a.Allowed = []string{"lost"}
 	case left <= 0:
 		a.Allowed = []string{"released", "lost", "unavailable"}
-	case h.owner.refused, h.owner.tries > 1 && w.harmed(c.p.name, h.To, a.At):
+	case h.owner.refused, h.owner.tries > 1 && sim.inFaultWindow(c.p.name, h.To, a.At):
 		a.Allowed = []string{"released", "unavailable"}
-	case h.isHurried && a.At-h.To >= oracle.Time(hurriedRelease-soon) && w.harmed(c.p.name, h.To, a.At): // one slow request can use up its time
+	case h.isHurried && a.At-h.To >= oracle.Time(hurriedRelease-soon) && sim.inFaultWindow(c.p.name, h.To, a.At): // one slow request can use up its time
 		a.Allowed = []string{"released", "unavailable"}
 	case left < oracle.Time(soon): // no time is left for another try
 		a.Allowed = []string{"released", "unavailable"}
@@ -298,9 +298,9 @@ func (w *world) gaveBack(c *call, h *hold, err error) {
 		a.Allowed = append(a.Allowed, "closed", "released")
 	}
 
-	w.history.answers = append(w.history.answers, a)
+	sim.history.answers = append(sim.history.answers, a)
 	k := c.p.on(c.lock)
 	k.holds--
 	k.until = a.At
-	w.note(c.p.name, "has given back", c.lock, said)
+	sim.note(c.p.name, "has given back", c.lock, said)
 }

@@ -71,9 +71,9 @@ var paths = []string{
 }
 
 // countPath counts a batch, or the state in which a script of sharers finds its lock.
-func (w *world) countPath(keys, args []string) {
+func (sim *simulation) countPath(keys, args []string) {
 	if batch := batchKindOf(keys, args); batch != unbatched {
-		w.count(string(batch))
+		sim.count(string(batch))
 		return
 	}
 
@@ -82,10 +82,10 @@ func (w *world) countPath(keys, args []string) {
 		return
 	}
 
-	memory := w.server.memory
+	memory := sim.server.memory
 	value, _ := memory.Get(keys[0])
 	counter, _ := memory.Get(keys[1])
-	_, isHolder := w.server.grants(keys[0])[tokenOf(args[0])]
+	_, isHolder := sim.server.grants(keys[0])[tokenOf(args[0])]
 	isGroup := strings.HasPrefix(value, "lk1:*")
 	var state string
 	switch {
@@ -95,7 +95,7 @@ func (w *world) countPath(keys, args []string) {
 		return
 	case script == "unshare" && !isGroup:
 		state = "alone"
-	case script == "share" && (w.drift != 0 || w.lossy || w.server.back > 0):
+	case script == "share" && (sim.drift != 0 || sim.lossy || sim.server.back > 0):
 		return // the server's time is not that of the bubble
 	case script == "share" && digits(counter) >= time.Now().UnixMicro():
 		state = "the counter is ahead"
@@ -107,29 +107,29 @@ func (w *world) countPath(keys, args []string) {
 		return
 	}
 
-	w.count(script + ": " + state)
+	sim.count(script + ": " + state)
 }
 
-func (w *world) count(path string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) count(path string) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.paths[path]++
+	sim.paths[path]++
 }
 
 // callAll asks for several locks together. Each has a call in the record.
 func (k *worker) callAll(p *process) {
-	w, how := k.w, pick(k.rng, []string{byTry, byAcquire, byAcquire})
+	sim, how := k.sim, pick(k.rng, []string{byTry, byAcquire, byAcquire})
 	var calls []*call
 	var locks []*lockkeeper.Lock
-	for _, i := range k.rng.Perm(w.locks)[:2+k.rng.IntN(w.locks-1)] {
+	for _, i := range k.rng.Perm(sim.locks)[:2+k.rng.IntN(sim.locks-1)] {
 		c := k.begin(p, how, fmt.Sprintf("%sl%d", prefix, i))
-		options := k.drawOptions(c, w.ttls[i])
-		c.slots, c.maxHold = w.mix.drawSlots(k.rng, i), 0 // a short one would end each wait for the next lock
+		options := k.drawOptions(c, sim.ttls[i])
+		c.slots, c.maxHold = sim.mix.drawSlots(k.rng, i), 0 // a short one would end each wait for the next lock
 		calls, locks = append(calls, c), append(locks, c.describe(append(options, lockkeeper.WithMaxHold(0))...))
 	}
 
-	ctx, stop := k.bounded(w.ctx, calls[0])
+	ctx, stop := k.bounded(sim.ctx, calls[0])
 	defer stop()
 
 	ask := p.client.All(locks...).Acquire
@@ -139,9 +139,9 @@ func (k *worker) callAll(p *process) {
 
 	lease, err := ask(ctx)
 	if err != nil {
-		w.count("All: failed")
+		sim.count("All: failed")
 		allowed := []string{"held", "full", "unavailable", "lost"}
-		if ctx.Err() != nil || slices.ContainsFunc(calls, func(c *call) bool { return w.now() >= c.deadline(ctx) }) {
+		if ctx.Err() != nil || slices.ContainsFunc(calls, func(c *call) bool { return sim.now() >= c.deadline(ctx) }) {
 			allowed = append(allowed, "ended") // between two locks
 		}
 
@@ -149,7 +149,7 @@ func (k *worker) callAll(p *process) {
 		return
 	}
 
-	w.count("All: held")
+	sim.count("All: held")
 	for _, c := range calls {
 		c.serve()
 	}
@@ -159,17 +159,17 @@ func (k *worker) callAll(p *process) {
 
 // failWhole records the error of All or Adopt, whose cause may lie in any of their locks.
 func (c *call) failWhole(err error, allowed ...string) {
-	w := c.k.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim := c.k.sim
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	c.waited(false)
 	if c.p.closing {
 		allowed = append(allowed, "closed")
 	}
 
-	w.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
-	w.history.answers = append(w.history.answers, oracle.Answer{Lock: c.lock, Who: c.p.name, At: w.now(), Said: saidBy(err), Allowed: allowed})
+	sim.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
+	sim.history.answers = append(sim.history.answers, oracle.Answer{Lock: c.lock, Who: c.p.name, At: sim.now(), Said: saidBy(err), Allowed: allowed})
 }
 
 // use works under a lease that has a call for each of its names. Then it releases the lease, or passes it on.
@@ -179,7 +179,7 @@ func (k *worker) use(lease *lockkeeper.Lease, calls ...*call) {
 
 func (k *worker) takeAll(lease *lockkeeper.Lease, calls []*call) (holds []*hold) {
 	for _, c := range calls {
-		h := k.w.takes(c, lease.Of(c.name()))
+		h := k.sim.takes(c, lease.Of(c.name()))
 		c.checkGrant(h)
 		holds = append(holds, h)
 	}
@@ -188,7 +188,7 @@ func (k *worker) takeAll(lease *lockkeeper.Lease, calls []*call) (holds []*hold)
 }
 
 func (k *worker) useHolds(lease *lockkeeper.Lease, calls []*call, holds []*hold) {
-	w := k.w
+	sim := k.sim
 	k.work(calls[0], holds[0])
 	if len(calls) > 1 {
 		k.checkWhole(lease, calls, holds)
@@ -196,17 +196,17 @@ func (k *worker) useHolds(lease *lockkeeper.Lease, calls []*call, holds []*hold)
 	}
 
 	switch {
-	case k.rng.IntN(100) < w.mix.passes && !calls[0].isInner:
+	case k.rng.IntN(100) < sim.mix.passes && !calls[0].isInner:
 		k.pass(lease, calls, holds)
 	case len(calls) == 1:
 		k.release(calls[0], holds[0], lease)
 	default:
 		for _, h := range holds {
-			h.finish(w)
+			h.finish(sim)
 		}
 
 		_ = lease.Release(context.Background()) // the results of single leases are judged, and leftovers finds what stays
-		w.forget(calls)
+		sim.forget(calls)
 	}
 }
 
@@ -215,7 +215,7 @@ func (k *worker) checkWhole(lease *lockkeeper.Lease, calls []*call, holds []*hol
 	hasEnded := func(h *hold) bool { return h.lease.Err() != nil }
 	before, whole, after := slices.ContainsFunc(holds, hasEnded), lease.Err() != nil, slices.ContainsFunc(holds, hasEnded)
 	if (before && !whole) || (whole && !after) {
-		k.w.odd(calls[0].p.name, calls[0].lock, fmt.Sprintf("has a lease of All that does not end with its parts: %v", lease.Err()))
+		k.sim.reportViolation(calls[0].p.name, calls[0].lock, fmt.Sprintf("has a lease of All that does not end with its parts: %v", lease.Err()))
 	}
 
 	for i, c := range calls {
@@ -224,14 +224,14 @@ func (k *worker) checkWhole(lease *lockkeeper.Lease, calls []*call, holds []*hol
 }
 
 // forget records that the process of these calls does not have their locks any more.
-func (w *world) forget(calls []*call) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) forget(calls []*call) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.given++
+	sim.given++
 	for _, c := range calls {
 		l := c.p.on(c.lock)
-		l.holds, l.until = l.holds-1, w.now()
+		l.holds, l.until = l.holds-1, sim.now()
 	}
 }
 
@@ -248,19 +248,19 @@ type exec struct {
 
 // exec writes under a lease. Some calls give up before the answer, so that their request can outlive the hold.
 func (k *worker) exec(lease *lockkeeper.Lease, holds ...*hold) {
-	w := k.w
-	w.mu.Lock()
-	e, id := &exec{holds: holds, at: w.now(), outcome: oracle.Unknown}, len(w.history.execs)
-	w.history.execs = append(w.history.execs, e)
-	w.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), pick(k.rng, []time.Duration{25 * w.latency, 25 * w.latency, time.Second}))
+	sim := k.sim
+	sim.mu.Lock()
+	e, id := &exec{holds: holds, at: sim.now(), outcome: oracle.Unknown}, len(sim.history.execs)
+	sim.history.execs = append(sim.history.execs, e)
+	sim.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), pick(k.rng, []time.Duration{25 * sim.latency, 25 * sim.latency, time.Second}))
 	defer cancel()
 
 	_, err := lease.Exec(ctx, "SET", "{"+holds[0].Lock+dataSuffix, fmt.Sprint(id), "PX", "60000")
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.note(holds[0].Who, "has sent Exec under", holds[0].Lock, fmt.Sprint(id, ": ", err))
+	sim.note(holds[0].Who, "has sent Exec under", holds[0].Lock, fmt.Sprint(id, ": ", err))
 	switch {
 	case err == nil:
 		e.outcome = oracle.Yes
@@ -269,30 +269,30 @@ func (k *worker) exec(lease *lockkeeper.Lease, holds ...*hold) {
 	case errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, lockkeeper.ErrUnavailable): // nothing was sent
 		e.outcome = oracle.No
 	case !errors.Is(err, lockkeeper.ErrUnavailable):
-		w.oddLocked(holds[0].Who, holds[0].Lock, "gets an error of no known kind from Exec: "+err.Error())
+		sim.reportViolationLocked(holds[0].Who, holds[0].Lock, "gets an error of no known kind from Exec: "+err.Error())
 	}
 }
 
-// sawExec records a write that the server has run, and checks that its holds have their locks. w.mu must be held.
-func (w *world) sawExec(args []string, reply any) {
+// sawExec records a write that the server has run, and checks that its holds have their locks. sim.mu must be held.
+func (sim *simulation) sawExec(args []string, reply any) {
 	list, _ := reply.([]any)
 	if len(list) != 2 || list[0] != "done" {
-		w.paths["Exec: refused by the server"]++
+		sim.paths["Exec: refused by the server"]++
 		return
 	}
 
-	w.paths["Exec: run"]++
-	e := w.history.execs[digits(args[len(args)-3])]
-	e.ran = append(e.ran, w.paths["Exec: run"])
+	sim.paths["Exec: run"]++
+	e := sim.history.execs[digits(args[len(args)-3])]
+	e.ran = append(e.ran, sim.paths["Exec: run"])
 	for _, h := range e.holds {
-		if _, ok := w.server.grants(h.Lock)[h.Owner]; !ok || h.owner.turn != h {
-			w.oddLocked(h.Who, h.Lock, fmt.Sprintf("has written with Exec, although the hold with the fence %d does not have the lock", h.Fence))
+		if _, ok := sim.server.grants(h.Lock)[h.Owner]; !ok || h.owner.turn != h {
+			sim.reportViolationLocked(h.Who, h.Lock, fmt.Sprintf("has written with Exec, although the hold with the fence %d does not have the lock", h.Fence))
 		}
 	}
 }
 
-func (w *world) execs() (all []oracle.Exec) {
-	for _, e := range w.history.execs {
+func (sim *simulation) execs() (all []oracle.Exec) {
+	for _, e := range sim.history.execs {
 		for _, h := range e.holds {
 			all = append(all, oracle.Exec{Under: h.Hold, At: e.at, Outcome: e.outcome, Ran: e.ran})
 		}

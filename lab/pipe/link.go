@@ -57,7 +57,7 @@ func (l *link) delay() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	most := l.s.w.latency
+	most := l.s.sim.latency
 	if l.rng.IntN(50) == 0 {
 		most *= 10
 	}

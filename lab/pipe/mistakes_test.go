@@ -60,11 +60,11 @@ func recordHistory(t *testing.T, seed uint64, kinds *mix) *record {
 	var played Played
 	synctest.Test(t, func(*testing.T) { played = Play(seed, p) })
 
-	w := played.w
+	sim := played.sim
 	return &record{
-		ops: w.operations(), holds: w.holds(), steps: w.history.steps, writes: w.table.writes, final: w.table.final(),
-		places: w.places(), waits: w.history.waits, end: played.end,
-		turns: w.history.turns, tickets: w.tickets(), execs: w.execs(),
+		ops: sim.operations(), holds: sim.holds(), steps: sim.history.steps, writes: sim.table.writes, final: sim.table.final(),
+		places: sim.places(), waits: sim.history.waits, end: played.end,
+		turns: sim.history.turns, tickets: sim.tickets(), execs: sim.execs(),
 	}
 }
 

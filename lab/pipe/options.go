@@ -61,18 +61,18 @@ func (p *params) drawOptions(rng *rand.Rand) {
 
 // config returns the settings of a process.
 func (p *process) config() lockkeeper.Config {
-	w := p.w
-	cfg := lockkeeper.Config{Prefix: prefix, Margin: p.margin, Label: p.name, FenceTTL: w.fenceTTL, MaxQueue: w.maxQueue}
+	sim := p.sim
+	cfg := lockkeeper.Config{Prefix: prefix, Margin: p.margin, Label: p.name, FenceTTL: sim.fenceTTL, MaxQueue: sim.maxQueue}
 	cfg.Logger = slog.New(slog.DiscardHandler) // every injected fault causes a warning
-	if w.pause > 3*p.margin {
-		cfg.TTL, cfg.FailoverPause = w.pause, w.pause
-	} else if w.pause > 0 { // the margin fits no TTL of this history
-		cfg.TTL, cfg.FailoverPause, cfg.Margin = w.pause, w.pause, 0
+	if sim.pause > 3*p.margin {
+		cfg.TTL, cfg.FailoverPause = sim.pause, sim.pause
+	} else if sim.pause > 0 { // the margin fits no TTL of this history
+		cfg.TTL, cfg.FailoverPause, cfg.Margin = sim.pause, sim.pause, 0
 	}
 
-	cfg.Replicas = w.replicas
-	if w.sentinel {
-		cfg.Sentinel = &lockkeeper.Sentinel{Name: "pipe", Addrs: []string{address}, Dial: w.server.dialSentinel}
+	cfg.Replicas = sim.replicas
+	if sim.sentinel {
+		cfg.Sentinel = &lockkeeper.Sentinel{Name: "pipe", Addrs: []string{address}, Dial: sim.server.dialSentinel}
 	}
 
 	return cfg
@@ -102,9 +102,9 @@ type callOptions struct {
 
 // drawOptions chooses the options of a call.
 func (k *worker) drawOptions(c *call, ttl time.Duration) []lockkeeper.Option {
-	sometimes := func() bool { return k.w.ofCalls && k.rng.IntN(4) == 0 }
+	sometimes := func() bool { return k.sim.ofCalls && k.rng.IntN(4) == 0 }
 	if c.ttl = ttl; sometimes() {
-		c.maxHold = upTo(k.rng, pick(k.rng, []time.Duration{k.w.length, ttl}))
+		c.maxHold = upTo(k.rng, pick(k.rng, []time.Duration{k.sim.length, ttl}))
 	}
 
 	if sometimes() {
@@ -119,70 +119,70 @@ func (k *worker) drawOptions(c *call, ttl time.Duration) []lockkeeper.Option {
 	return options
 }
 
-func (c *call) countsReplicas() bool { return c.withReplicas || c.k.w.replicas > 0 }
+func (c *call) countsReplicas() bool { return c.withReplicas || c.k.sim.replicas > 0 }
 
 // waitsBehindGrant reports whether the call's process has a lock that no worker knows of, since it waits
-// for replicas or came too late for its call. w.mu must be held.
+// for replicas or came too late for its call. sim.mu must be held.
 func (c *call) waitsBehindGrant() bool {
-	w := c.k.w
-	return slices.ContainsFunc(w.order, func(o *owner) bool {
+	sim := c.k.sim
+	return slices.ContainsFunc(sim.order, func(o *owner) bool {
 		return o.p == c.p && o.lock == c.lock && o.learned > 0 && (o.freed == 0 || o.freed >= c.from)
 	})
 }
 
 // EvalWait implements lockkeeper.ReplicaWaiter, with one replica that is sometimes away.
 func (t *tap) EvalWait(ctx context.Context, src string, keys, args []string, _ int, timeout time.Duration) (any, int, error) {
-	w := t.p.w
+	sim := t.p.sim
 	reply, err := t.Eval(ctx, src, keys, args)
 	if err != nil {
 		return nil, 0, err
 	}
 
-	if now := w.now(); w.awayFrom <= now && now < w.awayTo {
-		if err := sleep(ctx, min(timeout, time.Duration(w.awayTo-now))); err != nil || w.now() < w.awayTo {
+	if now := sim.now(); sim.awayFrom <= now && now < sim.awayTo {
+		if err := sleep(ctx, min(timeout, time.Duration(sim.awayTo-now))); err != nil || sim.now() < sim.awayTo {
 			return reply, 0, err
 		}
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.owner(t.p, keys[0], args[0]).replicated = true
+	sim.owner(t.p, keys[0], args[0]).replicated = true
 	if scriptOf(keys, args) == "renew" { // it may confirm a batch of grants
 		for i, key := range renewedLocks(keys) {
-			w.owner(t.p, key, args[2*i]).replicated = true
+			sim.owner(t.p, key, args[2*i]).replicated = true
 		}
 	}
 
 	return reply, 1, nil
 }
 
-// checkGrant checks the promises of a call's options when it has got its lease.
+// checkGrant checks the guarantees of a call's options when it has got its lease.
 func (c *call) checkGrant(h *hold) {
-	w := c.k.w
+	sim := c.k.sim
 	margin := marginOf(c.p.margin, c.ttl)
 	if c.p.margin == 0 && c.maxHold == 0 {
 		margin = min(margin, time.Second) // see Config.Margin
 	}
 
 	lasts := time.Until(h.lease.Deadline())
-	left := w.server.grants(c.lock)[h.Owner].left - lasts
-	if left < margin-w.slack() && !w.lossy && h.lease.Err() == nil {
-		w.odd(c.p.name, c.lock, fmt.Sprintf("has %s left of a margin of %s", left, margin))
+	left := sim.server.grants(c.lock)[h.Owner].left - lasts
+	if left < margin-sim.slack() && !sim.lossy && h.lease.Err() == nil {
+		sim.reportViolation(c.p.name, c.lock, fmt.Sprintf("has %s left of a margin of %s", left, margin))
 	}
 
-	w.mu.Lock()
+	sim.mu.Lock()
 	replicated := h.owner.replicated
-	w.mu.Unlock()
+	sim.mu.Unlock()
 	if c.countsReplicas() && !replicated {
-		w.odd(c.p.name, c.lock, "has a lock that no replica has")
+		sim.reportViolation(c.p.name, c.lock, "has a lock that no replica has")
 	}
 }
 
 // checkMaxHold checks the length of a hold that has ended.
 func (c *call) checkMaxHold(h *hold) {
 	if held := time.Duration(h.To - h.From); c.maxHold > 0 && held > c.maxHold {
-		c.k.w.odd(c.p.name, c.lock, fmt.Sprintf("has held for %s, with WithMaxHold(%s)", held, c.maxHold))
+		c.k.sim.reportViolation(c.p.name, c.lock, fmt.Sprintf("has held for %s, with WithMaxHold(%s)", held, c.maxHold))
 	}
 }
 
@@ -191,7 +191,7 @@ func (c *call) deadline(ctx context.Context) oracle.Time { return c.deadlineWith
 
 // latestReturn is deadline with the 6 s more that Lock.Try has for replicas on a slow link.
 func (c *call) latestReturn(ctx context.Context) oracle.Time {
-	if c.countsReplicas() || c.k.w.sentinel {
+	if c.countsReplicas() || c.k.sim.sentinel {
 		return c.deadlineWith(ctx, 9*time.Second)
 	}
 
@@ -201,7 +201,7 @@ func (c *call) latestReturn(ctx context.Context) oracle.Time {
 func (c *call) deadlineWith(ctx context.Context, maxTry time.Duration) oracle.Time {
 	end := oracle.Never
 	if at, ok := ctx.Deadline(); ok {
-		end = oracle.Time(at.Sub(c.k.w.zero))
+		end = oracle.Time(at.Sub(c.k.sim.zero))
 	}
 
 	switch {
@@ -222,19 +222,19 @@ var features = []string{
 
 // countPairs records which features a hold has combined.
 func (c *call) countPairs(h *hold) {
-	w := c.k.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim := c.k.sim
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	passed, queued := h.lease.Owner() != h.Owner, h.owner.place != nil
 	has := []bool{
-		w.pause > 0, w.fenceTTL > 0, w.maxQueue > 0, w.replicas > 0, w.sentinel, c.p.margin > 0, c.withReplicas, c.maxHold > 0, c.maxWait > 0, h.extended, c.how == byRun,
+		sim.pause > 0, sim.fenceTTL > 0, sim.maxQueue > 0, sim.replicas > 0, sim.sentinel, c.p.margin > 0, c.withReplicas, c.maxHold > 0, c.maxWait > 0, h.extended, c.how == byRun,
 		!passed && !queued, !passed && queued, passed,
 	}
 	for i := range has {
 		for j := range i {
 			if has[i] && has[j] {
-				w.pairs[[2]string{features[j], features[i]}] = true
+				sim.pairs[[2]string{features[j], features[i]}] = true
 			}
 		}
 	}

@@ -44,13 +44,13 @@ type ownerID struct{ lock, token string }
 
 // owner returns the owner with this token, and creates it at the first use. If the process has passed
 // the lock on among its calls, the token must come from baseOf.
-func (w *world) owner(p *process, lock, mine string) *owner {
+func (sim *simulation) owner(p *process, lock, mine string) *owner {
 	token := tokenOf(mine)
-	o := w.owners[ownerID{lock, token}]
+	o := sim.owners[ownerID{lock, token}]
 	if o == nil {
 		o = &owner{p: p, lock: lock, token: token}
-		w.owners[ownerID{lock, token}] = o
-		w.order = append(w.order, o)
+		sim.owners[ownerID{lock, token}] = o
+		sim.order = append(sim.order, o)
 	}
 
 	return o

@@ -76,8 +76,8 @@ type totals struct {
 
 func (sum *totals) add(r Result) {
 	sum.histories++
-	maps.Copy(sum.pairs, r.world.pairs)
-	if r.Lossy && r.world.pause == 0 {
+	maps.Copy(sum.pairs, r.sim.pairs)
+	if r.Lossy && r.sim.pause == 0 {
 		sum.lossy++
 	}
 	if r.Broken && r.Lossy {
@@ -90,7 +90,7 @@ func (sum *totals) add(r Result) {
 	sum.writes += r.Writes
 	sum.checked += r.Checked
 	sum.violations += len(r.Violations)
-	for path, n := range r.world.paths {
+	for path, n := range r.sim.paths {
 		sum.paths[path] += n
 	}
 	for k, n := range r.Faults {
@@ -111,7 +111,7 @@ func playHistories(t *testing.T, first, n uint64) totals {
 			for i := next.Add(1); i <= n && failed.Load() < maxFailures; i = next.Add(1) {
 				seed := first + i - 1
 				r := play(t, seed, paramsOf(seed))
-				if r.world == nil { // play has reported a panic
+				if r.sim == nil { // play has reported a panic
 					return
 				}
 				mu.Lock()
@@ -263,7 +263,7 @@ func TestSlotsWithoutFaults(t *testing.T) {
 // until the next hold began.
 func (r Result) idle() (waited int, longest time.Duration) {
 	const minWait = oracle.Time(10 * time.Millisecond)
-	history := r.world.history
+	history := r.sim.history
 	for _, h := range history.holds {
 		next := oracle.Never
 		for _, w := range history.waits {

@@ -31,7 +31,7 @@ const (
 
 // A process is one client of the library, with its own Redis client.
 type process struct {
-	w      *world
+	sim    *simulation
 	name   string
 	margin time.Duration // as configured
 	link   *link
@@ -41,7 +41,7 @@ type process struct {
 	onRueidis bool
 	born      oracle.Time
 
-	// Guarded by the world's mutex.
+	// Guarded by the simulation's mutex.
 	known   map[string]*knowledge // by key
 	live    bool                  // its subscription works
 	closing bool
@@ -70,7 +70,7 @@ type knowledge struct {
 	batched map[told]oracle.Time // when the last batched acquire with each outcome was sent
 }
 
-// on returns what the process knows of a lock. w.mu must be held.
+// on returns what the process knows of a lock. sim.mu must be held.
 func (p *process) on(lock string) *knowledge {
 	k := p.known[lock]
 	if k == nil {
@@ -81,10 +81,10 @@ func (p *process) on(lock string) *knowledge {
 	return k
 }
 
-// tells records the answer that the process got about a lock. w.mu must be held.
+// tells records the answer that the process got about a lock. sim.mu must be held.
 func (p *process) tells(lock string, t told) {
 	k := p.on(lock)
-	k.told, k.at = t, p.w.now()
+	k.told, k.at = t, p.sim.now()
 	if t == toldHeld {
 		k.heldAt = k.at
 	}
@@ -92,20 +92,20 @@ func (p *process) tells(lock string, t told) {
 
 // hears records whether the subscription works.
 func (p *process) hears(live bool) {
-	p.w.mu.Lock()
-	defer p.w.mu.Unlock()
+	p.sim.mu.Lock()
+	defer p.sim.mu.Unlock()
 
 	p.live = live
 	if live {
-		p.w.note(p.name, "listens", "", "")
+		p.sim.note(p.name, "listens", "", "")
 	} else {
-		p.w.note(p.name, "listens no more", "", "")
+		p.sim.note(p.name, "listens no more", "", "")
 	}
 }
 
 // A slot has one process at a time. A new one replaces a process that was closed or has crashed.
 type slot struct {
-	w     *world
+	sim   *simulation
 	index int
 	mu    sync.Mutex
 	now   *process
@@ -122,23 +122,23 @@ func (s *slot) current() *process {
 // replace starts a new process in the slot. It holds no mutex while it connects, because the fake clock
 // stands still while a goroutine waits for a mutex.
 func (s *slot) replace() {
-	w := s.w
+	sim := s.sim
 	s.count++
 	p := &process{
-		w: w, name: fmt.Sprintf("p%d.%d", s.index, s.count), margin: w.margins[s.index],
-		known: make(map[string]*knowledge), born: w.now(), firstReply: oracle.Never,
+		sim: sim, name: fmt.Sprintf("p%d.%d", s.index, s.count), margin: sim.margins[s.index],
+		known: make(map[string]*knowledge), born: sim.now(), firstReply: oracle.Never,
 	}
-	p.link = w.server.link(p.name, source(w.seed, 4, uint64(s.index), uint64(s.count)))
-	conn := p.connect(w.rueidis[s.index])
+	p.link = sim.server.link(p.name, source(sim.seed, 4, uint64(s.index), uint64(s.count)))
+	conn := p.connect(sim.rueidis[s.index])
 	client, err := lockkeeper.New(&tap{conn: conn, p: p}, p.config())
 	if err != nil {
 		panic(err) // all configurations here are valid
 	}
 
 	p.client = client
-	w.mu.Lock()
-	w.all = append(w.all, p)
-	w.mu.Unlock()
+	sim.mu.Lock()
+	sim.all = append(sim.all, p)
+	sim.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -154,13 +154,13 @@ func (sharedOnly) Mode() rueidis.ClientMode { return rueidis.ClientModeSentinel 
 // connect makes the Redis client of a process: rueidis if preferred, otherwise go-redis. Rueidis has to
 // connect at once. If it can't, connect returns go-redis after all.
 func (p *process) connect(preferRueidis bool) lockkeeper.Conn {
-	if s := p.w.server; preferRueidis && !s.isDown() && s.left(stopped) <= 0 {
+	if s := p.sim.server; preferRueidis && !s.isDown() && s.left(stopped) <= 0 {
 		client, err := rueidis.NewClient(rueidis.ClientOption{
 			InitAddress: []string{address},
 			DialCtxFn: func(ctx context.Context, _ string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
 				return p.link.dial(ctx, "", "")
 			},
-			AlwaysRESP2: p.w.proto == 2, DisableCache: true, ForceSingleClient: true,
+			AlwaysRESP2: p.sim.proto == 2, DisableCache: true, ForceSingleClient: true,
 			ConnWriteTimeout:   2 * time.Second, // as rueidisconn advises
 			ReadBufferEachConn: small, WriteBufferEachConn: small,
 		})
@@ -171,7 +171,7 @@ func (p *process) connect(preferRueidis bool) lockkeeper.Conn {
 	}
 
 	rdb := redis.NewClient(&redis.Options{
-		Addr: address, Protocol: p.w.proto, Dialer: p.link.dial,
+		Addr: address, Protocol: p.sim.proto, Dialer: p.link.dial,
 		ReadBufferSize: small, WriteBufferSize: small,
 		PoolSize: 100, // so that no call queues for a connection: the queue reuses timers, which belong to one bubble
 	})
@@ -208,9 +208,9 @@ func (s *slot) crash(f fault) {
 }
 
 func (s *slot) end(p *process, dead bool) {
-	w := s.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim := s.sim
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	p.closing, p.dead = true, dead
 	what := "closes"
@@ -218,9 +218,9 @@ func (s *slot) end(p *process, dead bool) {
 		what = "crashes"
 	}
 
-	w.note(p.name, what, "", "")
-	now := w.now()
-	for _, o := range w.order {
+	sim.note(p.name, what, "", "")
+	now := sim.now()
+	for _, o := range sim.order {
 		if o.p == p && o.place != nil {
 			o.place.Gone = min(o.place.Gone, now)
 		}

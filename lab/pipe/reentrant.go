@@ -25,13 +25,13 @@ func (k *worker) outlive(c *call, outer *lockkeeper.Lease) *lockkeeper.Lease {
 	inner, err := c.describe(lockkeeper.Reentrant()).Try(ctx)
 	if err != nil {
 		if outer.Err() == nil && !errors.Is(err, lockkeeper.ErrClosed) {
-			k.w.odd(c.p.name, c.lock, "can't enter its own lease: "+err.Error())
+			k.sim.reportViolation(c.p.name, c.lock, "can't enter its own lease: "+err.Error())
 		}
 
 		return outer
 	}
 
-	k.w.count("reentrant: outlives the outer lease")
+	k.sim.count("reentrant: outlives the outer lease")
 	c.isInner = true
 	_ = outer.Release(ctx) // a loss concerns the inner lease too
 	return inner
@@ -42,16 +42,16 @@ func (k *worker) nest(c *call, h *hold) {
 	ctx, cancel := h.lease.Bind(context.Background())
 	defer cancel()
 
-	k.w.mu.Lock()
-	k.w.nests++
-	shared := fmt.Sprintf("the lease %d of %s", k.w.nests, c.lock)
-	k.w.mu.Unlock()
+	k.sim.mu.Lock()
+	k.sim.nests++
+	shared := fmt.Sprintf("the lease %d of %s", k.sim.nests, c.lock)
+	k.sim.mu.Unlock()
 	c.reenter(ctx, h, shared, k.rng, 2)
 }
 
 // reenter makes calls side by side with the context of a lease, and records their turns under the name shared.
 func (c *call) reenter(ctx context.Context, h *hold, shared string, rng *rand.Rand, depth int) {
-	w := c.k.w
+	sim := c.k.sim
 	var calls sync.WaitGroup
 	defer calls.Wait()
 
@@ -59,28 +59,28 @@ func (c *call) reenter(ctx context.Context, h *hold, shared string, rng *rand.Ra
 		rng := source(rng.Uint64())
 		calls.Go(func() {
 			err := c.describe(lockkeeper.Reentrant()).Do(ctx, func(ctx context.Context, inner *lockkeeper.Lease) error {
-				turn := oracle.Hold{Lock: shared, Who: c.p.name, Owner: inner.Owner(), From: w.now()}
+				turn := oracle.Hold{Lock: shared, Who: c.p.name, Owner: inner.Owner(), From: sim.now()}
 				if inner.Owner() != h.lease.Owner() || inner.Slot() != h.Slot || inner.Fence() != h.lease.Fence() {
-					w.odd(c.p.name, c.lock, fmt.Sprintf("has the lease %v inside %v", inner, h.lease))
+					sim.reportViolation(c.p.name, c.lock, fmt.Sprintf("has the lease %v inside %v", inner, h.lease))
 				}
 
-				time.Sleep(upTo(rng, w.length))
+				time.Sleep(upTo(rng, sim.length))
 				if depth > 1 && rng.IntN(4) == 0 {
 					c.reenter(ctx, h, fmt.Sprintf("the turn %d in %s", i, shared), rng, depth-1)
 				}
 
-				w.mu.Lock()
-				defer w.mu.Unlock()
+				sim.mu.Lock()
+				defer sim.mu.Unlock()
 
-				if turn.To = w.now(); !inner.IsReader() {
-					w.paths["reentrant: a turn"]++
-					w.history.turns = append(w.history.turns, turn)
+				if turn.To = sim.now(); !inner.IsReader() {
+					sim.paths["reentrant: a turn"]++
+					sim.history.turns = append(sim.history.turns, turn)
 				}
 
 				return nil
 			})
 			if err != nil && ctx.Err() == nil && !errors.Is(err, lockkeeper.ErrClosed) && h.lease.Err() == nil {
-				w.odd(c.p.name, c.lock, "gets an error inside a valid lease: "+err.Error())
+				sim.reportViolation(c.p.name, c.lock, "gets an error inside a valid lease: "+err.Error())
 			}
 		})
 	}

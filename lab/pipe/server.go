@@ -15,7 +15,7 @@ import (
 
 // A server is a Redis in memory, behind simulated networks.
 type server struct {
-	w      *world
+	sim    *simulation
 	memory *lockkeepertest.Memory
 	ctx    context.Context // ends with the server
 	stop   context.CancelFunc
@@ -30,10 +30,10 @@ type server struct {
 	sessions sync.WaitGroup
 }
 
-func newServer(w *world) *server {
-	s := &server{w: w, memory: lockkeepertest.NewMemory(), known: make(map[string]bool), until: make(map[kind]time.Time), rate: w.drift}
+func newServer(sim *simulation) *server {
+	s := &server{sim: sim, memory: lockkeepertest.NewMemory(), known: make(map[string]bool), until: make(map[kind]time.Time), rate: sim.drift}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	if w.pause > 0 { // the first pause of the server is over
+	if sim.pause > 0 { // the first pause of the server is over
 		s.memory.Set("{"+prefix+"0}:lk-server", memredis.ID+":"+memredis.ID+":0", 0)
 	}
 
@@ -195,7 +195,7 @@ func (s *server) run(verb string, args []string) any {
 		}
 	}
 
-	s.w.countPath(keys, rest)
+	s.sim.countPath(keys, rest)
 	var reply any
 	var err error
 	if verb == "EVAL" {
@@ -205,7 +205,7 @@ func (s *server) run(verb string, args []string) any {
 		reply, err = s.memory.EvalSha(context.Background(), script, keys, rest)
 	}
 
-	s.w.sawScript(keys, rest, reply)
+	s.sim.sawScript(keys, rest, reply)
 	if err != nil {
 		return replyError(err)
 	}
@@ -215,7 +215,7 @@ func (s *server) run(verb string, args []string) any {
 
 // drift makes the server's clock run faster or slower than those of the clients.
 func (s *server) drift(ctx context.Context) {
-	if s.w.drift == 0 && !s.w.lossy {
+	if s.sim.drift == 0 && !s.sim.lossy {
 		return
 	}
 

@@ -94,7 +94,7 @@ func (c *session) answer(args []string) bool {
 	if isScript {
 		f, _ = c.l.take(kindOfScript(args))
 		if f.Kind != "" {
-			c.s.w.happened(f)
+			c.s.sim.happened(f)
 		}
 	}
 

@@ -24,7 +24,7 @@ type tap struct {
 func (t *tap) InProcess() bool { return true }
 
 // OneServer implements lockkeeper.OneServer.
-func (t *tap) OneServer() bool { return t.p.w.oneServer }
+func (t *tap) OneServer() bool { return t.p.sim.oneServer }
 
 // EvalSha implements lockkeeper.Conn.
 func (t *tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
@@ -44,7 +44,7 @@ func (t *tap) Listen(ctx context.Context, channel string, ready func(), message 
 		t.p.hears(true)
 		ready()
 	}, func(payload string) {
-		for _, cancel := range t.p.w.told(t.p, payload) {
+		for _, cancel := range t.p.sim.told(t.p, payload) {
 			cancel()
 		}
 
@@ -56,19 +56,19 @@ func (t *tap) Listen(ctx context.Context, channel string, ready func(), message 
 // only that answer counts.
 func (t *tap) script(ctx context.Context, short bool, keys, args []string, run func() (any, error)) (any, error) {
 	isFirstStep := len(args) > 0 && args[0] == "find"
-	w := t.p.w
+	sim := t.p.sim
 	batch := batchKindOf(keys, args)
 	singles := batch.split(keys, asRenewal(args))
 	kind := scriptOf(singles[0].keys, singles[0].args)
 	if kind == "" {
 		reply, err := run()
-		w.noteRefusal(t.p, keys, err)
+		sim.noteRefusal(t.p, keys, err)
 		return reply, err
 	}
 
 	var queries []*query
 	for _, r := range singles {
-		q := w.asks(t.p, ctx, kind, r.keys, r.args)
+		q := sim.asks(t.p, ctx, kind, r.keys, r.args)
 		q.short = short
 		q.batch = batch
 		queries = append(queries, q)
@@ -78,7 +78,7 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 	own := innerReply(reply)
 	if _, hasMoreSteps := own.([]any); !isFirstStep || !hasMoreSteps {
 		for i, q := range queries {
-			w.answered(q, batch.replyTo(i, own), err)
+			sim.answered(q, batch.replyTo(i, own), err)
 		}
 	}
 
@@ -87,17 +87,17 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 
 // noteRefusal records a permanent error of a script that doesn't change the lock, such as the probe for replicas. Like
 // any permanent error, it ends a wait.
-func (w *world) noteRefusal(p *process, keys []string, err error) {
+func (sim *simulation) noteRefusal(p *process, keys []string, err error) {
 	var refused *lockkeeper.ReplyError
 	if len(keys) == 0 || !errors.As(err, &refused) || refused.Transient() || refused.Code == "NOSCRIPT" {
 		return
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	p.on(keys[0]).refused = w.now()
-	w.note(p.name, "is told an error:", keys[0], err.Error())
+	p.on(keys[0]).refused = sim.now()
+	sim.note(p.name, "is told an error:", keys[0], err.Error())
 }
 
 // innerReply returns the reply of the script that replicas.lua has wrapped, and any other reply unchanged.
@@ -128,13 +128,13 @@ type query struct {
 func (q *query) waits() bool { return q.again != nil || q.kind == "acquire" && q.owner.waits }
 
 // asks records a request.
-func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []string) *query {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) asks(p *process, ctx context.Context, kind string, keys, args []string) *query {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	q := &query{p: p, kind: kind, lock: keys[0], sent: w.now(), keys: keys, args: args}
+	q := &query{p: p, kind: kind, lock: keys[0], sent: sim.now(), keys: keys, args: args}
 	q.call, _ = ctx.Value(callKey{}).(*call)
-	w.ops++
+	sim.ops++
 	switch kind {
 	case "acquire", "adopt":
 		place := ""
@@ -142,24 +142,24 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 			place = args[4]
 		}
 
-		q.owner = w.owner(p, keys[0], args[0])
+		q.owner = sim.owner(p, keys[0], args[0])
 		q.owner.asks(q.sent, args[1], place)
-		w.note(p.name, "asks for", keys[0], q.owner.token)
+		sim.note(p.name, "asks for", keys[0], q.owner.token)
 	case "release":
-		q.owner = w.owner(p, keys[0], args[0])
+		q.owner = sim.owner(p, keys[0], args[0])
 		q.owner.leaves(q.sent)
-		w.note(p.name, "gives back", keys[0], q.owner.token)
+		sim.note(p.name, "gives back", keys[0], q.owner.token)
 		if len(args) > 2 {
-			q.again = w.owner(p, keys[0], args[2])
+			q.again = sim.owner(p, keys[0], args[2])
 			q.again.asks(q.sent, args[3], args[6])
-			w.note(p.name, "and waits again for", keys[0], q.again.token)
+			sim.note(p.name, "and waits again for", keys[0], q.again.token)
 		}
 	case "pass":
-		w.owner(p, keys[0], args[4]).leaves(q.sent)
-		w.note(p.name, "passes on", keys[0], tokenOf(args[4])+" to "+tokenOf(args[0]))
+		sim.owner(p, keys[0], args[4]).leaves(q.sent)
+		sim.note(p.name, "passes on", keys[0], tokenOf(args[4])+" to "+tokenOf(args[0]))
 	case "renew":
 		for i, key := range renewedLocks(keys) {
-			w.note(p.name, "renews", key, tokenOf(args[2*i]))
+			sim.note(p.name, "renews", key, tokenOf(args[2*i]))
 		}
 	}
 
@@ -171,11 +171,11 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 }
 
 // answered records the answer to a request.
-func (w *world) answered(q *query, reply any, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) answered(q *query, reply any, err error) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	now := w.now()
+	now := sim.now()
 	if q.waits() {
 		q.p.on(q.lock).asking--
 	}
@@ -209,30 +209,30 @@ func (w *world) answered(q *query, reply any, err error) {
 	}
 
 	if err != nil {
-		w.note(q.p.name, "is told an error:", q.lock, err.Error())
+		sim.note(q.p.name, "is told an error:", q.lock, err.Error())
 		if q.p.onRueidis && refused == nil {
 			// The deadline of one call may close the connection that all calls share.
-			w.harms = append(w.harms, harm{q.p.name, q.sent, now + oracle.Time(requestFailed)})
+			sim.faultWindows = append(sim.faultWindows, faultWindow{q.p.name, q.sent, now + oracle.Time(requestFailed)})
 		}
 
 		if !q.p.onRueidis && refused == nil {
-			w.failed = now
+			sim.failed = now
 		}
 	}
 
 	switch q.kind {
 	case "acquire", "adopt":
-		w.repliedTo(q, q.owner, reply, err, unsure, now)
+		sim.repliedTo(q, q.owner, reply, err, unsure, now)
 	case "release":
-		w.released(q, reply, err, unsure, now)
+		sim.released(q, reply, err, unsure, now)
 	case "renew":
-		w.renewed(q, reply, err, unsure, now)
+		sim.renewed(q, reply, err, unsure, now)
 	}
 }
 
 // repliedTo records the answer to a request for a lock, by acquire or by a release that joins the line
 // again.
-func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool, now oracle.Time) {
+func (sim *simulation) repliedTo(q *query, o *owner, reply any, err error, unsure bool, now oracle.Time) {
 	told := toldTrouble
 	op := oracle.Op{Lock: q.lock, Who: q.p.name, Owner: o.token, Call: q.sent, Return: now, TTL: o.ttl}
 	list, _ := reply.([]any)
@@ -245,11 +245,11 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 	case unsure:
 		// The request may still run. If another request has got the lock for the owner by then, it extends the TTL.
 		op.Kind, op.Outcome, op.Return = oracle.Renew, oracle.Unknown, oracle.Never
-		w.did(q, op)
+		sim.did(q, op)
 	case err != nil, reply == int64(0): // 0: the ticket is gone
 	case word == "late":
 		q.p.on(q.lock).ranLate = now
-		w.note(q.p.name, "is told: too late", q.lock, o.token)
+		sim.note(q.p.name, "is told: too late", q.lock, o.token)
 		if o.heldSent > 0 || q.sent < q.p.on(q.lock).answeredSent {
 			told = toldLate
 		}
@@ -257,9 +257,9 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		told = toldHeld
 		value, _ := list[1].(string)
 		op.Kind, op.Outcome = oracle.Acquire, oracle.No
-		w.did(q, op)
+		sim.did(q, op)
 		o.held(q.sent, digits(list[3]), fenceOf(value))
-		w.note(q.p.name, "is told: held", q.lock, value)
+		sim.note(q.p.name, "is told: held", q.lock, value)
 	default:
 		until := q.sent + oracle.Time(o.ttl-marginOf(q.p.margin, o.ttl))
 		if now < until {
@@ -269,10 +269,10 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		o.granted(now, until)
 		if o.waits || o.asked > 1 { // the owner may already have the lock, by a hand-off or an earlier request
 			op.Kind = oracle.Renew
-			w.did(q, op)
+			sim.did(q, op)
 		}
 
-		w.note(q.p.name, "is granted", q.lock, o.token)
+		sim.note(q.p.name, "is granted", q.lock, o.token)
 	}
 
 	// The process ignores answers for an owner that it is giving up, and the failure of a request that a later one has overtaken.
@@ -290,19 +290,19 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 
 // told records a message. A hand-off counts as a grant if it proves one. told returns the functions that
 // cancel the calls which are to leave at the very moment at which they may get the lock.
-func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) told(p *process, payload string) (leave []context.CancelFunc) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	part := strings.SplitN(payload, ":", 7) // g lk1 OWNER FENCE SINCE OTHERS KEY
-	w.note(p.name, "hears", "", payload)
+	sim.note(p.name, "hears", "", payload)
 	if len(part) != 7 || part[0] != "g" {
 		return nil
 	}
 
 	k := p.on(part[6])
 	leave, k.leave = k.leave, nil
-	o := w.owners[ownerID{part[6], part[2]}]
+	o := sim.owners[ownerID{part[6], part[2]}]
 	if o == nil || o.p != p {
 		return leave
 	}
@@ -316,8 +316,8 @@ func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 	margin := min(marginOf(p.margin, o.ttl), time.Second)
 	validity := oracle.Time(o.grant - margin)
 	until := max(o.first, o.heldSent) + validity
-	o.granted(w.now(), until)
-	if k.told == toldTrouble && until-w.now() < validity/3 {
+	o.granted(sim.now(), until)
+	if k.told == toldTrouble && until-sim.now() < validity/3 {
 		return leave // the handoff is too old to rely on, so the process still needs a request to succeed
 	}
 
@@ -329,7 +329,7 @@ func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 }
 
 // released records the answer to a release.
-func (w *world) released(q *query, reply any, err error, unsure bool, now oracle.Time) {
+func (sim *simulation) released(q *query, reply any, err error, unsure bool, now oracle.Time) {
 	op := oracle.Op{
 		Lock: q.lock, Who: q.p.name, Owner: q.owner.token, Kind: oracle.Release,
 		Outcome: oracle.Yes, Call: q.sent, Return: now,
@@ -347,13 +347,13 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 	q.owner.freed = cmp.Or(q.owner.freed, now)
 	q.owner.refused = q.owner.refused || errors.As(err, &refused) && !refused.Transient()
 	if err == nil || unsure {
-		w.did(q, op)
+		sim.did(q, op)
 	}
 
 	if q.again != nil {
 		if unsure { // if no other process waits, the next owner gets the whole TTL, and not that of a hand-off
 			op.Kind, op.Owner, op.TTL = oracle.Renew, q.again.token, q.again.ttl
-			w.did(q, op)
+			sim.did(q, op)
 		}
 
 		if err != nil && !q.again.leaving {
@@ -361,16 +361,16 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 		}
 
 		if len(list) > 1 {
-			w.repliedTo(q, q.again, reply, nil, false, now)
+			sim.repliedTo(q, q.again, reply, nil, false, now)
 		}
 	}
 }
 
 // renewed records the answer to a request with one or more renewals.
-func (w *world) renewed(q *query, reply any, err error, unsure bool, now oracle.Time) {
+func (sim *simulation) renewed(q *query, reply any, err error, unsure bool, now oracle.Time) {
 	list, _ := reply.([]any)
 	for i, key := range renewedLocks(q.keys) {
-		o := w.owner(q.p, key, q.args[2*i])
+		o := sim.owner(q.p, key, q.args[2*i])
 		ttl := millis(q.args[2*i+1])
 		op := oracle.Op{
 			Lock: key, Who: q.p.name, Owner: o.token, Kind: oracle.Renew,
@@ -384,18 +384,18 @@ func (w *world) renewed(q *query, reply any, err error, unsure bool, now oracle.
 		case reply == int64(1), i < len(list) && list[i] == int64(1):
 			op.Outcome = oracle.Yes
 			o.proofs = append(o.proofs, oracle.Proof{Learned: now, Until: q.sent + oracle.Time(ttl-marginOf(q.p.margin, ttl))})
-			w.note(q.p.name, "has renewed", key, o.token)
+			sim.note(q.p.name, "has renewed", key, o.token)
 		default:
-			w.note(q.p.name, "is told: not yours", key, o.token)
+			sim.note(q.p.name, "is told: not yours", key, o.token)
 		}
 
-		w.did(q, op)
+		sim.did(q, op)
 	}
 }
 
 // did records an operation of a query.
-func (w *world) did(q *query, op oracle.Op) {
-	w.history.ops = append(w.history.ops, operation{op, q.kind})
+func (sim *simulation) did(q *query, op oracle.Op) {
+	sim.history.ops = append(sim.history.ops, operation{op, q.kind})
 }
 
 // millis reads a TTL from a script's arguments.

@@ -17,9 +17,9 @@ type note struct {
 	text            string
 }
 
-// note records an event. Tell makes a line of it if there is a violation. w.mu must be held.
-func (w *world) note(who, what, lock, text string) {
-	w.log = append(w.log, note{w.now(), who, what, lock, text})
+// note records an event. Tell makes a line of it if there is a violation. sim.mu must be held.
+func (sim *simulation) note(who, what, lock, text string) {
+	sim.log = append(sim.log, note{sim.now(), who, what, lock, text})
 }
 
 func clock(at oracle.Time) string {
@@ -35,10 +35,10 @@ const mostNotes = 60
 
 // Tell prints the violations, the faults, and the events before the first violation.
 func (r Result) Tell(out io.Writer) {
-	w := r.world
+	sim := r.sim
 	fmt.Fprintf(out, "seed %d: %d clients with %d goroutines, %d locks, TTLs %v, latency %s, RESP%d, on rueidis: %v, server clock +%d/1000, lossy: %t\n",
-		r.Seed, w.clients, w.workers, len(w.ttls), slices.Compact(slices.Clone(w.ttls)), w.latency, w.proto, w.rueidis, w.drift, r.Lossy)
-	fmt.Fprintf(out, "options: %+v\nviolations:\n", w.settings)
+		r.Seed, sim.clients, sim.workers, len(sim.ttls), slices.Compact(slices.Clone(sim.ttls)), sim.latency, sim.proto, sim.rueidis, sim.drift, r.Lossy)
+	fmt.Fprintf(out, "options: %+v\nviolations:\n", sim.settings)
 	for i, v := range r.Violations {
 		if i == 10 {
 			fmt.Fprintf(out, "  and %d more\n", len(r.Violations)-10)
@@ -49,14 +49,14 @@ func (r Result) Tell(out io.Writer) {
 	}
 
 	fmt.Fprintln(out, "planned faults:")
-	for _, f := range w.plan {
+	for _, f := range sim.plan {
 		fmt.Fprintf(out, "  %10.6f  %s\n", f.At.Seconds(), f)
 	}
 
 	fmt.Fprintln(out, "events before the first violation:")
 	first := slices.MinFunc(r.Violations, func(a, b oracle.Violation) int { return int(a.At - b.At) })
 	var lines []note
-	for _, n := range w.log {
+	for _, n := range sim.log {
 		if n.at <= first.At+oracle.Time(time.Millisecond) && (first.Lock == "" || n.lock == "" || strings.HasSuffix(n.lock, first.Lock)) {
 			lines = append(lines, n)
 		}

@@ -48,12 +48,12 @@ func (s *server) grants(lock string) map[string]grant {
 // A running is a kind of script that the server has run for an owner.
 type running struct{ kind, token string }
 
-// runs records for which owners the server has run a script. w.mu must be held.
-func (w *world) runs(kind string, keys, args []string) {
-	now := w.now()
+// runs records for which owners the server has run a script. sim.mu must be held.
+func (sim *simulation) runs(kind string, keys, args []string) {
+	now := sim.now()
 	note := func(mine string) {
 		r := running{kind, tokenOf(mine)}
-		w.ran[r] = append(w.ran[r], now)
+		sim.ran[r] = append(sim.ran[r], now)
 	}
 	if kind == "release" && len(args) > 2 { // it also asks for the next owner
 		note(args[2])
@@ -70,7 +70,7 @@ func (w *world) runs(kind string, keys, args []string) {
 }
 
 // sawScript records the effect of a script, which may be a batch.
-func (w *world) sawScript(keys, args []string, reply any) {
+func (sim *simulation) sawScript(keys, args []string, reply any) {
 	batch := batchKindOf(keys, args)
 	released := make(map[string]bool)
 	for i, r := range batch.split(keys, args) {
@@ -78,52 +78,52 @@ func (w *world) sawScript(keys, args []string, reply any) {
 		if batch == releaseBatch && own == int64(1) {
 			lock := r.keys[0]
 			if released[lock] {
-				w.sawHandOffWithinBatch(lock, tokenOf(r.args[0]))
+				sim.sawHandOffWithinBatch(lock, tokenOf(r.args[0]))
 			}
 
 			released[lock] = true
 		}
 
-		w.saw(r.keys, r.args, own)
+		sim.saw(r.keys, r.args, own)
 	}
 }
 
 // sawHandOffWithinBatch records a grant that leaves no trace in the keys: one release in a batch handed the lock to a
 // waiter, and a later one released it for that waiter.
-func (w *world) sawHandOffWithinBatch(lock, token string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) sawHandOffWithinBatch(lock, token string) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	if o := w.owners[ownerID{lock, token}]; o.place != nil {
-		o.since = append(o.since, w.now())
+	if o := sim.owners[ownerID{lock, token}]; o.place != nil {
+		o.since = append(o.since, sim.now())
 	}
 }
 
 // saw records the state of a lock after a script. Nothing else runs on the server in between.
-func (w *world) saw(keys, args []string, reply any) {
+func (sim *simulation) saw(keys, args []string, reply any) {
 	args = asRenewal(args)
 	kind := scriptOf(keys, args)
 	if kind == "" {
 		return
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
 	if kind == "exec" {
-		w.sawExec(args, reply)
+		sim.sawExec(args, reply)
 		return
 	}
 
-	if w.runs(kind, keys, args); kind == "renew" {
+	if sim.runs(kind, keys, args); kind == "renew" {
 		return
 	}
 
-	now, lock := w.now(), keys[0]
-	grants, line := w.server.grants(lock), w.server.memory.Line(keys[2])
+	now, lock := sim.now(), keys[0]
+	grants, line := sim.server.grants(lock), sim.server.memory.Line(keys[2])
 	for token, g := range grants {
-		o := w.owners[ownerID{lock, token}]
-		if before, had := w.grants[lock][token]; o == nil || (had && before.since == g.since) {
+		o := sim.owners[ownerID{lock, token}]
+		if before, had := sim.grants[lock][token]; o == nil || (had && before.since == g.since) {
 			continue
 		}
 
@@ -133,37 +133,37 @@ func (w *world) saw(keys, args []string, reply any) {
 		}
 
 		if o.place == nil && kind == "acquire" { // it must not have passed those that wait
-			w.history.newcomers = append(w.history.newcomers, oracle.Place{
+			sim.history.newcomers = append(sim.history.newcomers, oracle.Place{
 				Lock: lock, Who: o.p.name, Owner: token, Since: sinceOf(kind, args, g.since), Joined: now, Gone: now, Granted: now,
 			})
 		}
 
-		w.note("server", "gives", lock, fmt.Sprintf("to %s, slot %d", token, g.slot))
+		sim.note("server", "gives", lock, fmt.Sprintf("to %s, slot %d", token, g.slot))
 	}
 
-	w.grants[lock] = grants
-	w.sawRoom(lock, grants, line)
+	sim.grants[lock] = grants
+	sim.sawRoom(lock, grants, line)
 	for _, token := range line {
-		if o := w.owners[ownerID{lock, token}]; o != nil && o.place == nil && slices.Contains(args, "lk1:"+token+":") {
+		if o := sim.owners[ownerID{lock, token}]; o != nil && o.place == nil && slices.Contains(args, "lk1:"+token+":") {
 			o.place = o.joins(now, sinceOf(kind, args, serverTimeOf(reply)))
-			w.note("server", "takes into the line of", lock, token)
+			sim.note("server", "takes into the line of", lock, token)
 		}
 	}
 }
 
-// sawRoom checks for how long the first of a line is a sharer that could have a slot. w.mu must be held.
-func (w *world) sawRoom(lock string, grants map[string]grant, line []string) {
-	now := w.now()
-	since, hadRoom := w.roomSince[lock]
+// sawRoom checks for how long the first of a line is a sharer that could have a slot. sim.mu must be held.
+func (sim *simulation) sawRoom(lock string, grants map[string]grant, line []string) {
+	now := sim.now()
+	since, hadRoom := sim.roomSince[lock]
 	if !hadRoom {
 		since = now
 	}
 
-	if waited := time.Duration(now - since); w.roomWithin > 0 && waited > w.roomWithin {
-		w.oddLocked("the server", lock, fmt.Sprintf("has let a sharer wait beside a free slot for %s", waited))
+	if waited := time.Duration(now - since); sim.roomWithin > 0 && waited > sim.roomWithin {
+		sim.reportViolationLocked("the server", lock, fmt.Sprintf("has let a sharer wait beside a free slot for %s", waited))
 	}
 
-	delete(w.roomSince, lock)
+	delete(sim.roomSince, lock)
 	if len(line) == 0 || len(grants) >= slotsOf(line[0]) {
 		return
 	}
@@ -174,7 +174,7 @@ func (w *world) sawRoom(lock string, grants map[string]grant, line []string) {
 		}
 	}
 
-	w.roomSince[lock] = since
+	sim.roomSince[lock] = since
 }
 
 // slotsOf returns how many may hold a lock beside each other by an owner, or 0 for a mutex.
@@ -227,15 +227,15 @@ func (o *owner) joins(now, since oracle.Time) *oracle.Place {
 // leftovers reports the locks and places that no client will remove any more. Clients that were closed
 // during a fault may leave locks to their TTL, and an undo that was cut off for two TTLs may leave a place
 // in a line.
-func (w *world) leftovers(settled bool) {
-	for _, key := range w.server.memory.Keys() {
-		if w.server.memory.TTL(key) < 0 && !strings.Contains(key, ":lk-server") && w.happens[evicted] == 0 {
-			w.odd("the server", key, "keeps this key without a TTL")
+func (sim *simulation) leftovers(settled bool) {
+	for _, key := range sim.server.memory.Keys() {
+		if sim.server.memory.TTL(key) < 0 && !strings.Contains(key, ":lk-server") && sim.happens[evicted] == 0 {
+			sim.reportViolation("the server", key, "keeps this key without a TTL")
 		}
 
-		for token := range w.server.grants(key) {
-			if settled || !w.excused(key, token) {
-				w.odd("the server", key, "keeps the hold of "+token)
+		for token := range sim.server.grants(key) {
+			if settled || !sim.excused(key, token) {
+				sim.reportViolation("the server", key, "keeps the hold of "+token)
 			}
 		}
 
@@ -243,19 +243,19 @@ func (w *world) leftovers(settled bool) {
 			continue
 		}
 
-		for _, token := range w.server.memory.Line(key) {
-			if !w.excused(core.HashTag(key), token) {
-				w.odd("the server", key, "keeps the place of "+token)
+		for _, token := range sim.server.memory.Line(key) {
+			if !sim.excused(core.HashTag(key), token) {
+				sim.reportViolation("the server", key, "keeps the place of "+token)
 			}
 		}
 	}
 }
 
 // excused reports whether a fault may have kept the owner's process from giving up the lock or place.
-func (w *world) excused(lock, token string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sim *simulation) excused(lock, token string) bool {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	o := w.owners[ownerID{lock, token}]
-	return o == nil || isTicket(token) || w.harmed(o.p.name, o.first, w.now())
+	o := sim.owners[ownerID{lock, token}]
+	return o == nil || isTicket(token) || sim.inFaultWindow(o.p.name, o.first, sim.now())
 }

@@ -13,17 +13,17 @@ import (
 // A worker is a goroutine that makes calls, one after the other. When the process of its slot is replaced,
 // it continues with the next one.
 type worker struct {
-	w    *world
+	sim  *simulation
 	slot *slot
 	rng  *rand.Rand
 	left int // calls that it still has to make
 }
 
 func newWorker(s *slot, i int) *worker {
-	w := s.w
+	sim := s.sim
 	return &worker{
-		w: w, slot: s, rng: source(w.seed, 5, uint64(s.index), uint64(i)),
-		left: 1 + w.params.calls/(w.clients*w.workers),
+		sim: sim, slot: s, rng: source(sim.seed, 5, uint64(s.index), uint64(i)),
+		left: 1 + sim.params.calls/(sim.clients*sim.workers),
 	}
 }
 
@@ -31,7 +31,7 @@ func newWorker(s *slot, i int) *worker {
 func (k *worker) run() {
 	for ; k.left > 0; k.left-- {
 		time.Sleep(k.untilNextCall())
-		if time.Since(k.w.zero)-time.Second > k.w.until {
+		if time.Since(k.sim.zero)-time.Second > k.sim.until {
 			return
 		}
 
@@ -40,11 +40,11 @@ func (k *worker) run() {
 }
 
 func (k *worker) untilNextCall() time.Duration {
-	if interval := k.w.burstInterval; interval > 0 {
-		return interval - time.Since(k.w.zero)%interval
+	if interval := k.sim.burstInterval; interval > 0 {
+		return interval - time.Since(k.sim.zero)%interval
 	}
 
-	think := k.w.think
+	think := k.sim.think
 	if k.rng.IntN(10) == 0 {
 		think *= 8
 	}
@@ -57,13 +57,13 @@ var errWork = errors.New("pipe: the work failed")
 
 // call makes one call. If it gets the lock, it holds and releases it.
 func (k *worker) call() {
-	w, p := k.w, k.slot.current()
-	if w.mix != nil && w.locks > 1 && k.rng.IntN(100) < w.mix.alls {
+	sim, p := k.sim, k.slot.current()
+	if sim.mix != nil && sim.locks > 1 && k.rng.IntN(100) < sim.mix.alls {
 		k.callAll(p)
 		return
 	}
 
-	i := k.rng.IntN(w.params.locks)
+	i := k.rng.IntN(sim.params.locks)
 	name := fmt.Sprintf("l%d", i)
 	how := byAcquire
 	switch n := k.rng.IntN(100); {
@@ -76,17 +76,17 @@ func (k *worker) call() {
 	}
 
 	c := k.begin(p, how, prefix+name)
-	ctx, stop := k.bounded(context.WithValue(w.ctx, callKey{}, c), c)
+	ctx, stop := k.bounded(context.WithValue(sim.ctx, callKey{}, c), c)
 	defer stop()
 
-	ttl := w.ttls[i]
-	if w.halves && k.rng.IntN(10) == 0 {
+	ttl := sim.ttls[i]
+	if sim.halves && k.rng.IntN(10) == 0 {
 		ttl = (ttl / 2).Truncate(time.Millisecond)
 	}
 
 	options := k.drawOptions(c, ttl)
 	if how != byRun {
-		c.slots = w.mix.drawSlots(k.rng, i)
+		c.slots = sim.mix.drawSlots(k.rng, i)
 	}
 
 	lock := c.describe(options...)
@@ -107,7 +107,7 @@ func (k *worker) call() {
 	}
 
 	c.serve()
-	if w.mix != nil {
+	if sim.mix != nil {
 		k.use(k.outlive(c, lease), c)
 		return
 	}
@@ -132,8 +132,8 @@ func (k *worker) bounded(ctx context.Context, c *call) (context.Context, context
 		return ctx, func() { timer.Stop(); cancel() }
 	case n < 55:
 		ctx, cancel := context.WithCancel(ctx)
-		k.w.mu.Lock()
-		defer k.w.mu.Unlock()
+		k.sim.mu.Lock()
+		defer k.sim.mu.Unlock()
 
 		l := c.p.on(c.lock)
 		l.leave = append(l.leave, cancel)
@@ -151,11 +151,11 @@ func (k *worker) body(ctx context.Context, c *call, lock *lockkeeper.Lock, elect
 		if !c.got {
 			c.serve()
 		} else { // the election leads again
-			k.w.gaveBack(c, last, last.lease.Err())
+			k.sim.gaveBack(c, last, last.lease.Err())
 		}
 
 		last = k.hold(c, lease)
-		last.finish(k.w)
+		last.finish(k.sim)
 		if fails {
 			return errWork
 		}
@@ -181,7 +181,7 @@ func (k *worker) body(ctx context.Context, c *call, lock *lockkeeper.Lock, elect
 		err = last.lease.Err() // after the loss, the election stood by until its context ended
 	}
 
-	k.w.gaveBack(c, last, err)
+	k.sim.gaveBack(c, last, err)
 }
 
 // release releases a lease, sometimes with a cancelled context, and sometimes twice.
@@ -194,11 +194,11 @@ func (k *worker) release(c *call, h *hold, lease *lockkeeper.Lease) {
 		h.isHurried = true
 	}
 
-	h.finish(k.w)
-	k.w.gaveBack(c, h, lease.Release(ctx))
+	h.finish(k.sim)
+	k.sim.gaveBack(c, h, lease.Release(ctx))
 	if k.rng.IntN(8) == 0 {
 		if err := lease.Release(ctx); err != nil && !errors.Is(err, lockkeeper.ErrLost) {
-			k.w.odd(c.p.name, c.lock, fmt.Sprintf("the second Release: %v", err))
+			k.sim.reportViolation(c.p.name, c.lock, fmt.Sprintf("the second Release: %v", err))
 		}
 	}
 }

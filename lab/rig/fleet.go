@@ -15,7 +15,7 @@ type Fleet struct {
 	Dir      string // for the logs of the workers
 	Variable string // see StartChild
 
-	host  Host
+	tb    StandaloneTB
 	slots []*Slot
 }
 
@@ -48,13 +48,13 @@ func (f *Fleet) AddSlot() *Slot {
 
 // AddProxy gives the slot a proxy to another server, such as a database.
 func (s *Slot) AddProxy(addr string) *redistest.Proxy {
-	proxy := redistest.NewProxy(&s.fleet.host, addr)
+	proxy := redistest.NewProxy(&s.fleet.tb, addr)
 	s.proxies = append(s.proxies, proxy)
 	return proxy
 }
 
 // AddRoute lets the worker reach the Redis at addr, which it knows by the address known.
-func (s *Slot) AddRoute(known, addr string) { s.Routes[known] = s.Redis.Add(&s.fleet.host, addr) }
+func (s *Slot) AddRoute(known, addr string) { s.Routes[known] = s.Redis.Add(&s.fleet.tb, addr) }
 
 // Label is how the names of all processes in the slot begin, and no others.
 func (s *Slot) Label() string { return fmt.Sprintf("worker-%d.", s.Index+1) }
@@ -99,7 +99,7 @@ func (f *Fleet) Destroy() {
 		}
 	}
 
-	f.host.End()
+	f.tb.End()
 }
 
 // DescribeCrash quotes a race, a panic or one of moreSigns from the text of the worker's log. It returns "" if there is none.

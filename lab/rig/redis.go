@@ -18,14 +18,14 @@ type Redis struct {
 	Args []string // more arguments of redis-server
 	Env  []string // more variables than this process has
 
-	host   *Host
+	tb     *StandaloneTB
 	server *redistest.Server
 }
 
 // RedisProgram returns the path of LOCKKEEPER_REDIS_SERVER, or of redis-server in PATH.
 func RedisProgram() (path string, err error) {
-	host := new(Host)
-	err = host.Try(func() { path = redistest.Program(host) })
+	tb := new(StandaloneTB)
+	err = tb.Try(func() { path = redistest.Program(tb) })
 	return path, err
 }
 
@@ -49,9 +49,9 @@ func RedisVersion(ctx context.Context) (string, error) {
 
 // StartRedis starts a server on a free port.
 func StartRedis(r Redis) (*Redis, error) {
-	r.host = &Host{Dir: r.Dir}
-	err := r.host.Try(func() {
-		r.server = redistest.Start(r.host, redistest.DataDir(r.Dir), redistest.Env(r.Env...), redistest.Args(r.Args...))
+	r.tb = &StandaloneTB{Dir: r.Dir}
+	err := r.tb.Try(func() {
+		r.server = redistest.Start(r.tb, redistest.DataDir(r.Dir), redistest.Env(r.Env...), redistest.Args(r.Args...))
 	})
 	return &r, err
 }
@@ -61,7 +61,7 @@ func (r *Redis) Addr() string { return r.server.Addr() }
 
 // Start restarts the server, with more arguments for this start only.
 func (r *Redis) Start(more ...string) error {
-	return r.host.Try(func() { r.server.Restart(more...) })
+	return r.tb.Try(func() { r.server.Restart(more...) })
 }
 
 // Do runs one command on a connection of its own.
@@ -102,10 +102,10 @@ func (r *Redis) IsRunning() bool { return r.PID() != 0 }
 func (r *Redis) PID() int { return r.server.PID() }
 
 // Stop suspends the process until Resume. Both do nothing if the server does not run.
-func (r *Redis) Stop() { _ = r.host.Try(r.server.Pause) }
+func (r *Redis) Stop() { _ = r.tb.Try(r.server.Pause) }
 
 // Resume continues the process after Stop.
-func (r *Redis) Resume() { _ = r.host.Try(r.server.Resume) }
+func (r *Redis) Resume() { _ = r.tb.Try(r.server.Resume) }
 
 // Kill ends the server as a crash does.
 func (r *Redis) Kill() { r.server.Kill() }

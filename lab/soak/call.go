@@ -114,7 +114,9 @@ func (c *call) note(e event) {
 	c.w.journal.write(e)
 }
 
-func (c *call) odd(format string, args ...any) { c.w.odd(c.id, c.spec.Name, format, args...) }
+func (c *call) reportViolation(format string, args ...any) {
+	c.w.reportViolation(c.id, c.spec.Name, format, args...)
+}
 
 // do runs a Do. The context of the call ends the wait, and also the body.
 func (c *call) do(ctx *wait, lock *lockkeeper.Lock) bool {
@@ -134,7 +136,7 @@ func (c *call) do(ctx *wait, lock *lockkeeper.Lock) bool {
 
 	at, kind := monotonic(), kindOf(err)
 	if kind == unknown && !errors.Is(err, errWork) || kind == kindContext || kind == kindHeld {
-		c.odd("Do returned after its body: %v", err)
+		c.reportViolation("Do returned after its body: %v", err)
 	}
 
 	c.note(event{At: at, What: released, Text: string(kind), Kind: byDo})
@@ -153,17 +155,17 @@ func (c *call) failed(ctx *wait, err error) bool {
 	matchesContext := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case err == nil:
-		c.odd("%s returned nil without a lease", c.how)
+		c.reportViolation("%s returned nil without a lease", c.how)
 	case errors.Is(err, lockkeeper.ErrClosed):
 	case kindOf(err) == unknown || kindOf(err) == kindLost:
-		c.odd("%s returned an error of no known kind: %v", c.how, err)
+		c.reportViolation("%s returned an error of no known kind: %v", c.how, err)
 	case e.Error != "": // an oracle judges whether the refusal was right
 	case !ctx.over() && c.how != byTry:
-		c.odd("%s gave up while its context was alive: %v", c.how, err)
+		c.reportViolation("%s gave up while its context was alive: %v", c.how, err)
 	case !ctx.over() && matchesContext:
-		c.odd("%s returned a context's error while its context was alive: %v", c.how, err)
+		c.reportViolation("%s returned a context's error while its context was alive: %v", c.how, err)
 	case ctx.Err() != nil && c.how != byTry && !errors.Is(err, ctx.Err()):
-		c.odd("%s returned an error that does not match its context's (%v): %v", c.how, ctx.Err(), err)
+		c.reportViolation("%s returned an error that does not match its context's (%v): %v", c.how, ctx.Err(), err)
 	}
 
 	return c.stillOpen(err)
@@ -176,7 +178,7 @@ func (c *call) stillOpen(err error) bool {
 	}
 
 	if !c.w.closing.Load() {
-		c.odd("%s returned ErrClosed although nobody has closed the client: %v", c.how, err)
+		c.reportViolation("%s returned ErrClosed although nobody has closed the client: %v", c.how, err)
 	}
 
 	return false
@@ -206,23 +208,23 @@ func (c *call) release(lease *lockkeeper.Lease) bool {
 	switch kindOf(err) {
 	case "", kindLost, kindUnavailable:
 	default:
-		c.odd("Release: %v", err)
+		c.reportViolation("Release: %v", err)
 	}
 
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		c.odd("Release returned a context's error, but not its own context's (%v): %v", ctx.Err(), err)
+		c.reportViolation("Release returned a context's error, but not its own context's (%v): %v", ctx.Err(), err)
 	}
 
 	if c.rng.Float64() < 0.1 {
 		if again := lease.Release(ctx); again != nil && kindOf(again) != kindLost {
-			c.odd("the second Release: %v", again)
+			c.reportViolation("the second Release: %v", again)
 		}
 	}
 
 	return !errors.Is(lease.Err(), lockkeeper.ErrClosed)
 }
 
-// A kind is one of the kinds of errors that the library promises.
+// A kind is one of the kinds of errors that the library documents.
 type kind string
 
 const (

@@ -17,7 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// The adapters. Half of the workers use go-redis and half use rueidis, and each adapter has a crowd.
+// The adapters. Half of the workers use go-redis and half use rueidis, and each adapter has a load generator.
 const (
 	onGoRedis = "go-redis"
 	onRueidis = "rueidis"
@@ -45,7 +45,7 @@ func (a *assignment) dial(ctx context.Context, dialer *net.Dialer, addr string) 
 func connect(ctx context.Context, a *assignment) (*link, error) {
 	if a.Adapter == onGoRedis {
 		rdb := a.goRedis()
-		command := func(ctx context.Context) error { return rdb.Exists(ctx, crowdPrefix).Err() }
+		command := func(ctx context.Context) error { return rdb.Exists(ctx, generatorPrefix).Err() }
 		return &link{goredisconn.New(rdb), func() { _ = rdb.Close() }, command}, nil // no request is in progress any more
 	}
 
@@ -72,7 +72,7 @@ func connect(ctx context.Context, a *assignment) (*link, error) {
 	for ctx.Err() == nil {
 		if client, err := rueidis.NewClient(options); err == nil {
 			command := func(ctx context.Context) error {
-				return client.Do(ctx, client.B().Exists().Key(crowdPrefix).Build()).Error()
+				return client.Do(ctx, client.B().Exists().Key(generatorPrefix).Build()).Error()
 			}
 			return &link{rueidisconn.New(client), client.Close, command}, nil
 		}
@@ -92,8 +92,8 @@ func (a *assignment) goRedis() redis.UniversalClient {
 		pool = 200 // under overload on the slow link, the requests would wait for connections
 	}
 
-	if a.Crowd {
-		pool = crowdPool
+	if a.Generator {
+		pool = generatorPool
 	}
 
 	switch a.Topology {
@@ -109,14 +109,14 @@ func (a *assignment) goRedis() redis.UniversalClient {
 	return redis.NewClient(&redis.Options{Addr: a.Routes[a.Redis[0]], Username: a.User, Password: a.Password, PoolSize: pool})
 }
 
-// redigo returns a link over a bounded pool, as the adapter's documentation recommends. After a CPU stall, a crowd makes
-// all of its overdue calls at once, and an unbounded pool would open a connection for each. TestOutageCausesNoConnectionStorm
-// covers unbounded pools on a simulated clock.
+// redigo returns a link over a bounded pool, as the adapter's documentation recommends. After a CPU stall, a load
+// generator makes all of its overdue calls at once, and an unbounded pool would open a connection for each.
+// TestOutageCausesNoConnectionStorm covers unbounded pools on a simulated clock.
 func (a *assignment) redigo() *link {
 	route := redigo.DialContextFunc(func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return a.dial(ctx, &net.Dialer{Timeout: time.Second}, addr)
 	})
-	pool := &redigo.Pool{MaxActive: crowdPool, MaxIdle: crowdPool, Wait: true, DialContext: func(ctx context.Context) (_ redigo.Conn, err error) {
+	pool := &redigo.Pool{MaxActive: generatorPool, MaxIdle: generatorPool, Wait: true, DialContext: func(ctx context.Context) (_ redigo.Conn, err error) {
 		addr := a.Redis[0]
 		if a.Topology == onSentinel {
 			addr, err = redigoconn.PrimaryAddr(ctx, redistest.SentinelName, a.Redis, route)
@@ -135,7 +135,7 @@ func (a *assignment) redigo() *link {
 		}
 		defer conn.Close()
 
-		_, err = redigo.DoContext(conn, ctx, "EXISTS", crowdPrefix)
+		_, err = redigo.DoContext(conn, ctx, "EXISTS", generatorPrefix)
 		return err
 	}
 	return &link{redigoconn.New(pool), func() { _ = pool.Close() }, command}

@@ -21,35 +21,35 @@ type what string
 
 // Events of a worker. In brackets: the fields beside At, Call and Name.
 const (
-	starts   what = "starts"   // [Text: adapter]
-	asks     what = "asks"     // a call begins [Text: acquire, try, do, all or election; in a scene also Slots]
-	failed   what = "failed"   // the call ended without a lease [Text: kind, N: ns since its context ended, Error: code of a refusal]
-	stale    what = "stale"    // the call returned a lease that was over already [Fence]
-	held     what = "held"     // the call returned a lease that was valid at At [Fence, Owner, Slots, Slot, Until, N: when Until was read]
-	renewed  what = "renewed"  // the lease's deadline has moved [Until]
-	wrote    what = "wrote"    // a commit was reported [Value, Text: its entry in the log]
-	fenced   what = "fenced"   // the database refused a write
-	dbBusy   what = "busy"     // another process kept the database busy for too long
-	ended    what = "ended"    // the lease was over; At is after the worker saw that [Text: kind, Error]
-	free     what = "free"     // the lease was valid at At, and is released next
-	released what = "released" // the release has ended at At [Text: kind, Kind: do if Do released it]
-	step     what = "step"     // the worker began work at At, since the lease was valid [Fence, Owner]
-	asked    what = "asked"    // a script is sent at At [Text: script, Request, Owner, Next]
-	answered what = "answered" // the script's answer arrived at At [Text: outcome, Request, see recorder]
-	heard    what = "heard"    // the worker heard that the lock was handed to an owner [Fence, Owner, Value: server time]
-	closing  what = "closing"  // Client.Close is called next
-	closed   what = "closed"   // Client.Close has returned [N: ns it took]
-	stall    what = "stall"    // something took long from At on, and the lock is not the cause [Text: what, N: ns]
-	odd      what = "odd"      // something that must never happen [Text]
-	leak     what = "leak"     // goroutines were left [Text: their stacks]
-	bye      what = "bye"      // the worker ends
+	starts     what = "starts"   // [Text: adapter]
+	asks       what = "asks"     // a call begins [Text: acquire, try, do, all or election; in a scene also Slots]
+	failed     what = "failed"   // the call ended without a lease [Text: kind, N: ns since its context ended, Error: code of a refusal]
+	stale      what = "stale"    // the call returned a lease that was over already [Fence]
+	held       what = "held"     // the call returned a lease that was valid at At [Fence, Owner, Slots, Slot, Until, N: when Until was read]
+	renewed    what = "renewed"  // the lease's deadline has moved [Until]
+	wrote      what = "wrote"    // a commit was reported [Value, Text: its entry in the log]
+	fenced     what = "fenced"   // the database refused a write
+	dbBusy     what = "busy"     // another process kept the database busy for too long
+	ended      what = "ended"    // the lease was over; At is after the worker saw that [Text: kind, Error]
+	free       what = "free"     // the lease was valid at At, and is released next
+	released   what = "released" // the release has ended at At [Text: kind, Kind: do if Do released it]
+	step       what = "step"     // the worker began work at At, since the lease was valid [Fence, Owner]
+	asked      what = "asked"    // a script is sent at At [Text: script, Request, Owner, Next]
+	answered   what = "answered" // the script's answer arrived at At [Text: outcome, Request, see recorder]
+	heard      what = "heard"    // the worker heard that the lock was handed to an owner [Fence, Owner, Value: server time]
+	closing    what = "closing"  // Client.Close is called next
+	closed     what = "closed"   // Client.Close has returned [N: ns it took]
+	stall      what = "stall"    // something took long from At on, and the lock is not the cause [Text: what, N: ns]
+	unexpected what = "odd"      // something that must never happen [Text]
+	leak       what = "leak"     // goroutines were left [Text: their stacks]
+	bye        what = "bye"      // the worker ends
 
 	passed    what = "passed"    // the lease was passed on [Text: ticket, Until: its end, Slots]
 	adopts    what = "adopts"    // the call asks for the lock of a ticket [Text: ticket]
 	execs     what = "execs"     // before Exec, and after an answer [Text: outcome]
 	reentered what = "reentered" // the call goes on with an inner lease
 
-	tallied what = "tallied" // the calls of a crowd in the moment from At on [Text: adapter, Tally]
+	tallied what = "tallied" // the calls of a load generator in the moment from At on [Text: adapter, Tally]
 
 	notPassed    what = "can't pass its lease on" // Pass has failed, from At to Until [Detail]
 	notReentered what = "can't reenter its lock"  // a reentrant call under a valid lease has failed, from At to Until [Detail]
@@ -194,42 +194,42 @@ func (e event) words(zero int64) string {
 	}
 
 	text := map[what]string{
-		starts:    "starts, on " + e.Text,
-		asks:      fmt.Sprintf("asks for %s (%s)", e.Name, e.Text),
-		failed:    fmt.Sprintf("does not get %s: %s", e.Name, e.Text),
-		stale:     fmt.Sprintf("gets %s, fence %d, but that is over already", e.Name, e.Fence),
-		held:      fmt.Sprintf("has %s, fence %d, slot %d of %d, until %s", e.Name, e.Fence, e.Slot, e.Slots, at(e.Until)),
-		renewed:   fmt.Sprintf("keeps %s until %s", e.Name, at(e.Until)),
-		wrote:     fmt.Sprintf("has made the counter of %s %d", e.Name, e.Value),
-		fenced:    fmt.Sprintf("is refused to write to %s", e.Name),
-		dbBusy:    "finds the database busy",
-		ended:     fmt.Sprintf("has lost %s: %s (%s)", e.Name, e.Text, e.Error),
-		free:      "gives back " + e.Name,
-		released:  strings.TrimSpace(fmt.Sprintf("has given back %s %s", e.Name, e.Text)),
-		step:      "does a step under " + e.Name,
-		asked:     strings.TrimSpace(fmt.Sprintf("request %d: %s %s for %s %s", e.Request, e.Text, e.Name, e.Owner, e.Next)),
-		answered:  strings.TrimSpace(fmt.Sprintf("request %d: %s, fence %d %s", e.Request, e.Text, e.Fence, e.Holder)),
-		heard:     fmt.Sprintf("hears that %s was handed to %s, fence %d", e.Name, e.Owner, e.Fence),
-		passed:    fmt.Sprintf("has passed %s on: %s", e.Name, e.Text),
-		adopts:    "adopts " + e.Text,
-		execs:     fmt.Sprintf("writes under %s: %s", e.Name, e.Text),
-		reentered: "goes on with an inner lease of " + e.Name,
-		ran:       fmt.Sprintf("has the write %d under %s", e.N, e.Name),
-		closing:   "closes its client",
-		closed:    fmt.Sprintf("has closed its client, after %s", time.Duration(e.N)),
-		stall:     fmt.Sprintf("gets no %s for %s", e.Text, time.Duration(e.N)),
-		odd:       e.Text,
-		leak:      "leaves goroutines:\n" + e.Text,
-		bye:       "ends",
-		fault:     strings.TrimSpace(fmt.Sprintf("FAULT until %s: %s %s", at(e.Until), e.Kind, e.Text)),
-		quiet:     "quiet until " + at(e.Until),
-		killed:    "is killed",
-		told:      "is asked to end",
-		gone:      strings.TrimSpace("is gone " + e.Text),
-		keys:      "keys left: " + e.Text,
-		lostWrite: fmt.Sprintf("FAILOVER until %s has lost writes to %s: %s", at(e.Until), e.Name, e.Text),
-		replaced:  "REPLACED PRIMARY that answers until " + at(e.Until),
-		back:      fmt.Sprintf("sets the server's wall clock back by %s", time.Duration(e.N)),
+		starts:     "starts, on " + e.Text,
+		asks:       fmt.Sprintf("asks for %s (%s)", e.Name, e.Text),
+		failed:     fmt.Sprintf("does not get %s: %s", e.Name, e.Text),
+		stale:      fmt.Sprintf("gets %s, fence %d, but that is over already", e.Name, e.Fence),
+		held:       fmt.Sprintf("has %s, fence %d, slot %d of %d, until %s", e.Name, e.Fence, e.Slot, e.Slots, at(e.Until)),
+		renewed:    fmt.Sprintf("keeps %s until %s", e.Name, at(e.Until)),
+		wrote:      fmt.Sprintf("has made the counter of %s %d", e.Name, e.Value),
+		fenced:     fmt.Sprintf("is refused to write to %s", e.Name),
+		dbBusy:     "finds the database busy",
+		ended:      fmt.Sprintf("has lost %s: %s (%s)", e.Name, e.Text, e.Error),
+		free:       "gives back " + e.Name,
+		released:   strings.TrimSpace(fmt.Sprintf("has given back %s %s", e.Name, e.Text)),
+		step:       "does a step under " + e.Name,
+		asked:      strings.TrimSpace(fmt.Sprintf("request %d: %s %s for %s %s", e.Request, e.Text, e.Name, e.Owner, e.Next)),
+		answered:   strings.TrimSpace(fmt.Sprintf("request %d: %s, fence %d %s", e.Request, e.Text, e.Fence, e.Holder)),
+		heard:      fmt.Sprintf("hears that %s was handed to %s, fence %d", e.Name, e.Owner, e.Fence),
+		passed:     fmt.Sprintf("has passed %s on: %s", e.Name, e.Text),
+		adopts:     "adopts " + e.Text,
+		execs:      fmt.Sprintf("writes under %s: %s", e.Name, e.Text),
+		reentered:  "goes on with an inner lease of " + e.Name,
+		ran:        fmt.Sprintf("has the write %d under %s", e.N, e.Name),
+		closing:    "closes its client",
+		closed:     fmt.Sprintf("has closed its client, after %s", time.Duration(e.N)),
+		stall:      fmt.Sprintf("gets no %s for %s", e.Text, time.Duration(e.N)),
+		unexpected: e.Text,
+		leak:       "leaves goroutines:\n" + e.Text,
+		bye:        "ends",
+		fault:      strings.TrimSpace(fmt.Sprintf("FAULT until %s: %s %s", at(e.Until), e.Kind, e.Text)),
+		quiet:      "quiet until " + at(e.Until),
+		killed:     "is killed",
+		told:       "is asked to end",
+		gone:       strings.TrimSpace("is gone " + e.Text),
+		keys:       "keys left: " + e.Text,
+		lostWrite:  fmt.Sprintf("FAILOVER until %s has lost writes to %s: %s", at(e.Until), e.Name, e.Text),
+		replaced:   "REPLACED PRIMARY that answers until " + at(e.Until),
+		back:       fmt.Sprintf("sets the server's wall clock back by %s", time.Duration(e.N)),
 
 		sceneBegins:  "SCENE: " + e.Text,
 		notPassed:    fmt.Sprintf("can't pass %s on: %s", e.Name, e.Detail),

@@ -70,7 +70,7 @@ func (n *nemesis) failOver(kind string, strike, undo func(*redistest.Server)) ac
 		defer n.serving.Unlock()
 
 		began := monotonic()
-		err := n.group.host.Try(func() {
+		err := n.group.tb.Try(func() {
 			defer undo(old)
 
 			strike(old)
@@ -78,7 +78,7 @@ func (n *nemesis) failOver(kind string, strike, undo func(*redistest.Server)) ac
 			pause(ctx, d)
 		})
 		pause(ctx, time.Second) // the servers may notice by themselves
-		err = errors.Join(err, n.group.host.Try(n.group.heal))
+		err = errors.Join(err, n.group.tb.Try(n.group.heal))
 		if err = errors.Join(err, n.noteLost(began)); err != nil {
 			n.fail(fmt.Errorf("%s: %w", kind, err))
 			return false
@@ -92,7 +92,7 @@ func (n *nemesis) failOver(kind string, strike, undo func(*redistest.Server)) ac
 // healGroup repairs the group, also after a failover that no fault has caused.
 func (n *nemesis) healGroup() error {
 	since := n.group.whole
-	return errors.Join(n.group.host.Try(n.group.heal), n.noteLost(since))
+	return errors.Join(n.group.tb.Try(n.group.heal), n.noteLost(since))
 }
 
 // awaitSuccessor waits until another server has become a primary.
@@ -122,7 +122,7 @@ func (n *nemesis) awaitSuccessor(ctx context.Context, old *redistest.Server) {
 		pause(ctx, 20*time.Millisecond)
 	}
 
-	n.group.host.Fatalf("no server has taken over from %s", old.Addr())
+	n.group.tb.Fatalf("no server has taken over from %s", old.Addr())
 }
 
 // noteLost writes down the locks of answered writes that were lost in the failovers since the

@@ -66,7 +66,7 @@ func (n *nemesis) restart(kind string, prepare func() (options []string, err err
 // A setting is a fault of the server's settings: the commands that make it, and those that undo
 // it.
 type setting struct {
-	harm, undo [][]string
+	inject, undo [][]string
 }
 
 // The settings that faults change.
@@ -83,8 +83,8 @@ var (
 	evicting    = config("maxmemory-policy", "allkeys-random", "noeviction")
 )
 
-func config(name, harm, normal string) setting {
-	return setting{[][]string{{"CONFIG", "SET", name, harm}}, [][]string{{"CONFIG", "SET", name, normal}}}
+func config(name, faulty, normal string) setting {
+	return setting{[][]string{{"CONFIG", "SET", name, faulty}}, [][]string{{"CONFIG", "SET", name, normal}}}
 }
 
 // rights changes the rights of the workers.
@@ -113,7 +113,7 @@ func (n *nemesis) set(kind, how string, least, most float64, settings ...setting
 	return n.onSettings(kind, strings.TrimSpace(how+" "+lasts(d)), func(ctx context.Context) bool {
 		done := true
 		for _, s := range settings {
-			for _, command := range s.harm {
+			for _, command := range s.inject {
 				done = done && n.tell(ctx, command...)
 			}
 		}
@@ -221,7 +221,7 @@ func (n *nemesis) floodSubscriptions() action {
 	return n.onSettings("subscriptions cut for their backlog", "", func(ctx context.Context) bool {
 		defer n.insist(noBuffer.undo)
 
-		if !n.tell(ctx, noBuffer.harm[0]...) {
+		if !n.tell(ctx, noBuffer.inject[0]...) {
 			return false
 		}
 
@@ -255,7 +255,7 @@ func (n *nemesis) limitConnections() action {
 		conn := adminConn(n.server.Addr())
 		defer conn.Close()
 
-		if _, err := conn.Do(detached, connections.harm[0]...); err != nil {
+		if _, err := conn.Do(detached, connections.inject[0]...); err != nil {
 			return false
 		}
 

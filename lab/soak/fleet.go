@@ -18,18 +18,18 @@ const asWorker = "LOCKKEEPER_SOAK_WORKER"
 // A fleet is the workers of a round.
 type fleet struct {
 	rig.Fleet
-	journal *journal   // the parent's
-	common  assignment // the part of the assignment that all workers share
-	lull    bool       // new processes make no calls yet
-	slots   []*slot
-	crowds  []*slot // no fault kills or stops them
+	journal    *journal   // the parent's
+	common     assignment // the part of the assignment that all workers share
+	lull       bool       // new processes make no calls yet
+	slots      []*slot
+	generators []*slot // no fault kills or stops them
 }
 
 // A slot is the place of one worker, with the locks of the faults that use it.
 type slot struct {
 	*rig.Slot
-	adapter string
-	isCrowd bool
+	adapter     string
+	isGenerator bool
 
 	// Each is held by the fault that has reserved it.
 	process sync.Mutex // guards Worker
@@ -49,13 +49,13 @@ func (f *fleet) start(workers int, servers []route) error {
 	return nil
 }
 
-// startCrowds starts a crowd on each adapter.
-func (f *fleet) startCrowds(servers []route) error {
-	for _, adapter := range crowdAdapters(f.common.Topology) {
+// startGenerators starts a load generator on each adapter.
+func (f *fleet) startGenerators(servers []route) error {
+	for _, adapter := range generatorAdapters(f.common.Topology) {
 		s := f.addSlot(servers)
-		s.adapter, s.isCrowd = adapter, true
-		f.crowds = append(f.crowds, s)
-		s.Redis.Delay(crowdRoundTrip / 2)
+		s.adapter, s.isGenerator = adapter, true
+		f.generators = append(f.generators, s)
+		s.Redis.Delay(generatorRoundTrip / 2)
 		if err := f.fill(s, false); err != nil {
 			return err
 		}
@@ -77,8 +77,8 @@ func (f *fleet) addSlot(servers []route) *slot {
 // heal ends all faults of connections, and resumes all workers.
 func (f *fleet) heal() {
 	f.Heal()
-	for _, s := range f.crowds {
-		s.Redis.Delay(crowdRoundTrip / 2)
+	for _, s := range f.generators {
+		s.Redis.Delay(generatorRoundTrip / 2)
 	}
 }
 
@@ -91,7 +91,7 @@ func (f *fleet) fill(s *slot, closeFirst bool) error {
 	name := s.Worker.Name
 	a := f.common
 	a.Name, a.Routes = name, s.Routes
-	a.Adapter, a.Crowd = s.adapter, s.isCrowd
+	a.Adapter, a.Generator = s.adapter, s.isGenerator
 	a.Database = filepath.Join(f.Dir, databaseFile)
 	a.Tickets = filepath.Join(f.Dir, ticketsFile)
 	a.Journal = filepath.Join(f.Dir, name+journalSuffix)

@@ -25,7 +25,7 @@ const (
 // Sentinels, or as a Redis Cluster. For scenes on one server, it is that server with a replica. Only
 // do and keys may be called by several goroutines at a time.
 type group struct {
-	host      rig.Host
+	tb        rig.StandaloneTB
 	servers   []*redistest.Server
 	sentinels []*redistest.Server
 	first     []string // the first addresses of clients
@@ -64,30 +64,30 @@ var aloneFor = map[string]time.Duration{onSentinel: 3 * time.Second, onCluster: 
 
 // startGroup starts the servers of a topology.
 func startGroup(dir, topology string, pause time.Duration) (*group, error) {
-	g := &group{host: rig.Host{Dir: dir}, conns: make(map[*redistest.Server]*redistest.Conn)}
+	g := &group{tb: rig.StandaloneTB{Dir: dir}, conns: make(map[*redistest.Server]*redistest.Conn)}
 	args := groupArgs
 	if pause > 0 && topology == onSentinel { // a cluster stops a primary that is cut off by itself
 		args = append(args[:len(args):len(args)], pauseArgs...)
 	}
 
-	err := g.host.Try(func() {
+	err := g.tb.Try(func() {
 		if topology == onOneServer {
-			primary, replica := redistest.StartReplicated(&g.host, redistest.Args(args...))
+			primary, replica := redistest.StartReplicated(&g.tb, redistest.Args(args...))
 			g.servers, g.first, g.heal = []*redistest.Server{primary, replica}, []string{primary.Addr()}, func() {}
 			return
 		}
 
 		if topology == onSentinel {
-			s := redistest.StartSentinel(&g.host, redistest.Partitionable(), redistest.Args(args...))
+			s := redistest.StartSentinel(&g.tb, redistest.Partitionable(), redistest.Args(args...))
 			g.servers, g.first, g.cutOff, g.demote, g.heal = s.Servers, s.Addrs(), s.CutOff, s.Demote, s.Heal
 			g.sentinels = s.Sentinels
 			for _, sentinel := range s.Sentinels {
 				// With this, the Sentinels demote a returning primary within a second instead of
 				// ten.
-				sentinel.Do(&g.host, "SENTINEL", "DEBUG", "info-period", "1000")
+				sentinel.Do(&g.tb, "SENTINEL", "DEBUG", "info-period", "1000")
 				// On a busy machine, half a second of silence is no failure. Overlapping
 				// failovers can leave the Sentinels in disagreement.
-				sentinel.Do(&g.host, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "1500")
+				sentinel.Do(&g.tb, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "1500")
 				g.known = append(g.known, route{sentinel.Addr(), sentinel.Addr()})
 			}
 
@@ -96,7 +96,7 @@ func startGroup(dir, topology string, pause time.Duration) (*group, error) {
 
 		// On a busy machine, nodes with a timeout of a second keep taking each other for failed.
 		args = append(args[:len(args):len(args)], "--cluster-node-timeout", strconv.FormatInt(aloneFor[onCluster].Milliseconds(), 10))
-		c := redistest.StartFailoverCluster(&g.host, redistest.Partitionable(), redistest.Args(args...))
+		c := redistest.StartFailoverCluster(&g.tb, redistest.Partitionable(), redistest.Args(args...))
 		g.servers, g.cutOff, g.demote, g.heal = c.Servers, c.CutOff, c.Demote, c.Heal
 		for _, node := range c.Servers {
 			g.first = append(g.first, node.PeerAddr())
@@ -208,5 +208,5 @@ func (g *group) close() {
 		conn.Close()
 	}
 
-	g.host.End()
+	g.tb.End()
 }

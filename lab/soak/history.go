@@ -29,7 +29,7 @@ type history struct {
 	scenes   []*scene
 	counters map[string]int64
 	entries  []entry
-	judged   *judged // set when it is first needed
+	input    *oracleInput // set when it is first needed
 }
 
 // An attempt is one call of a worker, from its beginning to its answer.
@@ -65,7 +65,7 @@ type span struct {
 	end         what  // free, ended; "" if neither was written down
 	early       int64 // when the process saw the loss, if that was before the deadline
 	loss        event // zero unless the end is ended
-	promises    []deadline
+	deadlines   []deadline
 }
 
 // A deadline is the end of a lease, as the lease reported it at a time.
@@ -214,7 +214,7 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 		call.note(e)
 		if e.What == held {
 			s := &span{attempt: call, from: e.At, to: e.Until, until: e.Until, fence: e.Fence, owner: e.Owner, slots: e.Slots, slot: e.Slot}
-			s.promises = []deadline{{max(e.At, e.N), e.Until}}
+			s.deadlines = []deadline{{max(e.At, e.N), e.Until}}
 			if at, ok := closings[e.Who]; ok {
 				s.to = min(s.to, max(at, s.from)) // Close may have released the lock at any time since
 			}
@@ -251,7 +251,7 @@ func (a *attempt) note(e event) {
 func (s *span) follow(e event, closing int64) {
 	switch e.What {
 	case renewed:
-		s.promises = append(s.promises, deadline{e.At, e.Until})
+		s.deadlines = append(s.deadlines, deadline{e.At, e.Until})
 		if s.end == "" {
 			s.to = max(s.to, e.Until)
 			s.until = max(s.until, e.Until)

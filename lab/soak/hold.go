@@ -90,7 +90,7 @@ func (c *call) checkDeadline(lease *lockkeeper.Lease, at int64) {
 		}
 	}
 
-	c.odd("the lease is believed %s after its deadline", time.Duration(at-monotonicAt(lease.Deadline())))
+	c.reportViolation("the lease is believed %s after its deadline", time.Duration(at-monotonicAt(lease.Deadline())))
 }
 
 func (c *call) noteLoss(err error) {

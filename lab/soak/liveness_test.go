@@ -21,7 +21,7 @@ func TestBusyHostExcusesTimingButNotSafety(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h := newScenario().faultFree(0, 20_000).stall(5000, 5000+tt.stallMillis).
 				hold("w1", 1, 5000, 5200, 100).hold("w2", 1, 5100, 5300, 101).
-				emit(10_000, "crowd", 0, event{What: tallied, Text: onGoRedis, Tally: &rig.Tally{Calls: 100}}).history()
+				emit(10_000, "generator", 0, event{What: tallied, Text: onGoRedis, Tally: &rig.Tally{Calls: 100}}).history()
 
 			found := h.judge()
 			var out strings.Builder
@@ -30,7 +30,7 @@ func TestBusyHostExcusesTimingButNotSafety(t *testing.T) {
 			sum.print(&out)
 
 			assert.True(t, slices.ContainsFunc(found, reportedBy("O1 no two holders")), "safety violation", found)
-			reportsTiming := slices.ContainsFunc(found, reportedBy("a crowd recovers"))
+			reportsTiming := slices.ContainsFunc(found, reportedBy("clients recover under load"))
 			assert.Equal(t, reportsTiming, !tt.wantBusy, "timing violation", found)
 			assert.Equal(t, strings.Contains(out.String(), "too busy in 1 of 1"), tt.wantBusy, out.String())
 		})

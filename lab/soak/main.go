@@ -21,8 +21,8 @@
 //
 // The faults occasionally pause for a few seconds, during which no waiter may remain stuck.
 //
-// A load generator for each adapter, called a crowd (crowd.go), acquires uncontended locks at a fixed rate. It must
-// recover soon after the faults, and must not open a connection per failed call. There is no redigo crowd on Redis
+// A load generator for each adapter (load_generator.go) acquires uncontended locks at a fixed rate. It must
+// recover soon after the faults, and must not open a connection per failed call. There is none for redigo on Redis
 // Cluster.
 //
 // The Sentinel and cluster topologies use six servers. A primary is killed, suspended, demoted, or partitioned together
@@ -144,7 +144,7 @@ func main() {
 const mostOvertakes = 80
 
 // errViolated says that an oracle has found a violation.
-var errViolated = errors.New("promises were broken, see above")
+var errViolated = errors.New("invariants were violated, see above")
 
 // soak runs all rounds and judges each.
 func soak(ctx context.Context, w io.Writer, o options) (*summary, error) {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A nemesis does harm to a round: faults come at random times, often several at once.
+// A nemesis injects faults into a round. They come at random times, often several at once.
 type nemesis struct {
 	*round
 	rng     *rand.Rand
@@ -29,23 +29,23 @@ func newNemesis(r *round) *nemesis {
 // meanBetween is the mean time from one fault to the next.
 const meanBetween = 600 * time.Millisecond
 
-// An action is a planned fault. Its run undoes the harm after a while, or when ctx ends, and
-// reports whether there was any. The zero value is no fault.
+// An action is a planned fault. Its run reverts the fault after a while, or when ctx ends, and
+// reports whether it took effect. The zero value is no fault.
 type action struct {
 	kind string
 	how  string
 	run  func(ctx context.Context) bool
 }
 
-// A menace is a kind of fault. Its plan picks a victim, reserves it, and returns the action, or
+// A faultKind is an injectable fault. Its plan picks a victim, reserves it, and returns the action, or
 // none if another fault has reserved the victim.
-type menace struct {
+type faultKind struct {
 	weight int
 	loses  bool // it makes the server forget
 	plan   func(n *nemesis) action
 }
 
-var menaces = []menace{
+var faultKinds = []faultKind{
 	{weight: 4, plan: (*nemesis).killWorker},
 	{weight: 8, plan: (*nemesis).stopWorker},
 	{weight: 2, plan: (*nemesis).replaceWorker},
@@ -86,8 +86,8 @@ var menaces = []menace{
 	{weight: 8, loses: true, plan: (*nemesis).renameLock},
 }
 
-// groupMenaces are the faults of a group of servers.
-var groupMenaces = []menace{
+// groupFaultKinds are the faults of a group of servers.
+var groupFaultKinds = []faultKind{
 	{weight: 4, plan: (*nemesis).killWorker},
 	{weight: 8, plan: (*nemesis).stopWorker},
 	{weight: 2, plan: (*nemesis).replaceWorker},
@@ -106,26 +106,26 @@ var groupMenaces = []menace{
 }
 
 // pick returns a random kind of fault, by the weights.
-func (n *nemesis) pick() menace {
-	total, menaces := 0, menaces
+func (n *nemesis) pick() faultKind {
+	total, kinds := 0, faultKinds
 	if n.group != nil {
-		menaces = groupMenaces
+		kinds = groupFaultKinds
 	}
 
-	for _, m := range menaces {
-		if n.Lossy || !m.loses {
-			total += m.weight
+	for _, k := range kinds {
+		if n.Lossy || !k.loses {
+			total += k.weight
 		}
 	}
 
 	at := n.rng.IntN(total)
-	for _, m := range menaces {
-		if m.loses && !n.Lossy {
+	for _, k := range kinds {
+		if k.loses && !n.Lossy {
 			continue
 		}
 
-		if at -= m.weight; at < 0 {
-			return m
+		if at -= k.weight; at < 0 {
+			return k
 		}
 	}
 
@@ -135,7 +135,7 @@ func (n *nemesis) pick() menace {
 // strike makes faults until ctx ends, and then heals everything. It returns when the last fault
 // is over.
 func (n *nemesis) strike(ctx context.Context) error {
-	n.launch(ctx, n.silenceCrowds())
+	n.launch(ctx, n.silenceGenerators())
 	for {
 		pause(ctx, exponential(n.rng, meanBetween))
 		if ctx.Err() != nil {
@@ -232,7 +232,7 @@ func (n *nemesis) ttls(least, most float64) time.Duration {
 	return time.Duration((least + (most-least)*n.rng.Float64()) * float64(ttl)).Round(time.Millisecond)
 }
 
-// slot picks a victim: mostly the holder of a lock, where a fault does most harm, else any
+// slot picks a victim: mostly the holder of a lock, where a fault matters most, else any
 // worker.
 func (n *nemesis) slot() *slot {
 	if n.rng.Float64() < 0.6 {
@@ -303,7 +303,7 @@ func (n *nemesis) onServer(kind, how string, run func(ctx context.Context) bool)
 }
 
 // command is a fault that is one command to the server. Without an answer, because the server is
-// down or stopped, it did no harm.
+// down or stopped, it had no effect.
 func (n *nemesis) command(kind string, args ...string) action {
 	return action{kind, "", func(ctx context.Context) bool { return n.tell(ctx, args...) }}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
-// A violation is a promise that was broken.
+// A violation describes an event that breaks an invariant.
 type violation struct {
 	oracle string
 	name   string // of the lock; "" is none
@@ -21,17 +21,17 @@ type violation struct {
 	announced bool
 }
 
-// A promise is one that the oracles check.
-type promise struct {
+// An invariant is a property that every history must have.
+type invariant struct {
 	name string
-	// inModel says that the promise holds only while Redis keeps its memory.
+	// inModel says that the invariant holds only while Redis keeps its memory.
 	inModel bool
-	// ifLost says when a failover that has lost writes to a lock may break the promise for it.
+	// ifLost says when a failover that has lost writes to a lock may break the invariant for it.
 	ifLost excuse
-	broken func(h *history) []violation
+	check  func(h *history) []violation
 }
 
-// An excuse says when a failover that has lost writes may break a promise.
+// An excuse says when a failover that has lost writes may break an invariant.
 type excuse int
 
 const (
@@ -40,26 +40,26 @@ const (
 	always              // always, and also if a replaced primary has answered
 )
 
-var promises = []promise{
+var invariants = []invariant{
 	{"O1 no two holders", true, withoutPause, overlaps},
 	{"O2 no lost update", false, never, lostUpdates},
 	{"O3 fences grow", true, withoutPause, fences},
 	{"O4 leases in an order", true, always, leases},
 	{"O7 no loss before its time", true, always, earlyLosses},
-	{"O7 no refusal for nothing", false, never, refusals},
+	{"O7 no refusal for nothing", false, never, spuriousRejections},
 	{"O9 a ticket works once", true, always, tickets},
 	{"O10 Exec needs its lock", true, always, staleExecs},
 	{"nobody is stranded", false, never, stranded},
 	{"nobody is overtaken for ever", false, never, overtaken},
 	{"a cancelled wait returns", false, never, lateReturns},
-	{"a crowd recovers", false, never, slowRecoveries},
-	{"a crowd opens few connections", false, never, connectionStorms},
+	{"clients recover under load", false, never, slowRecoveries},
+	{"no connection storms", false, never, connectionStorms},
 	{"a good end", false, never, ends},
-	{"nothing odd", false, never, oddities},
+	{"nothing odd", false, never, unexpectedResults},
 }
 
-// proofPromises need the requests of the workers, which a round of scenes does not write down.
-var proofPromises = []promise{
+// proofInvariants need the requests of the workers, which a round of scenes does not write down.
+var proofInvariants = []invariant{
 	{"O8 no step without belief", true, never, discipline},
 	{"O8 no deadline without a proof", true, never, deadlines},
 }
@@ -72,28 +72,28 @@ func (h *history) hasLost(name string, at int64) bool {
 	})
 }
 
-// mostViolations is how many violations of one promise are reported: the rest mostly has the same
+// mostViolations is how many violations of one invariant are reported: the rest mostly has the same
 // cause.
 const mostViolations = 5
 
 // judge returns all violations, including those that are announced.
 func (h *history) judge() []violation {
 	var all []violation
-	further, most := proofPromises, mostViolations
+	further, most := proofInvariants, mostViolations
 	if h.Scenes {
-		further, most = scenePromises, len(h.scenes)*len(lockKinds) // each workload may have a cause of its own
+		further, most = sceneInvariants, len(h.scenes)*len(lockKinds) // each workload may have a cause of its own
 	}
 
-	for _, p := range slices.Concat(promises, further) {
-		if p.inModel && h.Lossy {
+	for _, inv := range slices.Concat(invariants, further) {
+		if inv.inModel && h.Lossy {
 			continue
 		}
 
 		count := 0
-		for _, v := range p.broken(h) {
-			v.oracle = p.name
-			v.announced = (p.ifLost == always || p.ifLost == withoutPause && h.Pause == 0) && h.hasLost(v.name, v.at) ||
-				p.ifLost == always && h.wasMisled(v.name, v.at)
+		for _, v := range inv.check(h) {
+			v.oracle = inv.name
+			v.announced = (inv.ifLost == always || inv.ifLost == withoutPause && h.Pause == 0) && h.hasLost(v.name, v.at) ||
+				inv.ifLost == always && h.wasMisled(v.name, v.at)
 			if !v.announced {
 				count++
 			}
@@ -122,36 +122,36 @@ func (h *history) told(found []oracle.Violation) (violations []violation) {
 	return violations
 }
 
-func overlaps(h *history) []violation { return h.told(oracle.Overlaps(h.seen().holds)) }
+func overlaps(h *history) []violation { return h.told(oracle.Overlaps(h.oracleInput().holds)) }
 
-func fences(h *history) []violation { return h.told(oracle.Fences(h.seen().holds)) }
+func fences(h *history) []violation { return h.told(oracle.Fences(h.oracleInput().holds)) }
 
 func tickets(h *history) []violation {
 	var all []oracle.Ticket
-	for _, t := range h.seen().tickets {
+	for _, t := range h.oracleInput().tickets {
 		all = append(all, *t)
 	}
 
-	return h.told(oracle.Tickets(all, h.seen().holds))
+	return h.told(oracle.Tickets(all, h.oracleInput().holds))
 }
 
-func staleExecs(h *history) []violation { return h.told(oracle.Execs(h.seen().execs)) }
+func staleExecs(h *history) []violation { return h.told(oracle.Execs(h.oracleInput().execs)) }
 
-func earlyLosses(h *history) []violation { return h.told(oracle.Losses(h.seen().holds)) }
+func earlyLosses(h *history) []violation { return h.told(oracle.Losses(h.oracleInput().holds)) }
 
 func discipline(h *history) []violation {
-	return h.told(oracle.Discipline(h.seen().holds, h.seen().steps))
+	return h.told(oracle.Discipline(h.oracleInput().holds, h.oracleInput().steps))
 }
 
 // deadlines finds leases with a deadline that is later than any answer has proven by then. That
 // is wrong even if no process relied on it.
 func deadlines(h *history) (found []violation) {
-	j := h.seen()
+	in := h.oracleInput()
 	for name, spans := range h.holds {
 		for _, s := range spans {
-			for _, d := range s.promises {
+			for _, d := range s.deadlines {
 				proven := oracle.Time(0)
-				for _, p := range j.proofs[lockOwner{name, onServer(s.owner)}] {
+				for _, p := range in.proofs[lockOwner{name, onServer(s.owner)}] {
 					if p.Learned <= h.since(d.at) {
 						proven = max(proven, p.Until)
 					}
@@ -169,15 +169,17 @@ func deadlines(h *history) (found []violation) {
 	return found
 }
 
-func leases(h *history) []violation { return h.told(h.seen().leases().Violations) }
+func leases(h *history) []violation { return h.told(h.oracleInput().leases().Violations) }
 
-// refusals finds calls that the server refused although the worker had all rights.
-func refusals(h *history) []violation { return h.told(oracle.Answers(h.seen().answers)) }
+// spuriousRejections finds calls that the server rejected although the worker had all permissions.
+func spuriousRejections(h *history) []violation {
+	return h.told(oracle.Answers(h.oracleInput().answers))
+}
 
-// oddities finds the errors that the workers themselves reported.
-func oddities(h *history) (found []violation) {
+// unexpectedResults finds the errors that the workers themselves reported.
+func unexpectedResults(h *history) (found []violation) {
 	for _, e := range h.events {
-		if e.What == odd {
+		if e.What == unexpected {
 			found = append(found, violation{name: e.Name, at: e.At, text: fmt.Sprintf("%s call %d: %s", e.Who, e.Call, e.Text)})
 		}
 	}
@@ -236,7 +238,7 @@ func isLeftToTTL(left event, open iter.Seq[event]) bool {
 // lostUpdates finds additions to a counter that were overwritten, or that were reported but are
 // missing.
 func lostUpdates(h *history) (found []violation) {
-	found = h.told(oracle.Updates(h.seen().writes, h.counters))
+	found = h.told(oracle.Updates(h.oracleInput().writes, h.counters))
 	for i := range found {
 		found[i].at = h.writtenAt(found[i].name)
 	}

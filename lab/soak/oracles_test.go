@@ -391,7 +391,7 @@ func TestOraclesDetectViolations(t *testing.T) {
 		},
 		{
 			name:     "unexpected error",
-			scenario: validScenario().emit(50, "w1", 1, event{What: odd, Text: "what is this"}),
+			scenario: validScenario().emit(50, "w1", 1, event{What: unexpected, Text: "what is this"}),
 			oracle:   "nothing odd",
 			want:     "what is this",
 		},

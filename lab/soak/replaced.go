@@ -66,7 +66,7 @@ func (g *group) isPrimary(ctx context.Context, s *redistest.Server, timeout time
 // may have been a replaced primary.
 func (h *history) wasMisled(name string, at int64) bool {
 	from, to := h.since(at-int64(h.ttl(name))), h.since(at)
-	return slices.ContainsFunc(h.seen().ops, func(op oracle.Op) bool {
+	return slices.ContainsFunc(h.oracleInput().ops, func(op oracle.Op) bool {
 		return op.Lock == name && op.Outcome == oracle.No && from <= op.Return && op.Return <= to &&
 			slices.ContainsFunc(h.replaced, func(e event) bool { return h.since(e.At) <= op.Return && op.Call <= h.since(e.Until) })
 	})

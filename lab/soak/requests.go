@@ -20,9 +20,9 @@ type request struct {
 // A lockOwner is an owner of one lock. The locks of All can have the same owner.
 type lockOwner struct{ name, owner string }
 
-// A ledge is what is known of one owner on the server: its requests, and the answers that prove
+// An ownerHistory is what is known of one owner on the server: its requests, and the answers that prove
 // its leases.
-type ledge struct {
+type ownerHistory struct {
 	first  int64      // its first request
 	who    string     // the worker
 	waits  []answer   // answers that another owner has the lock, by time
@@ -45,13 +45,13 @@ type record struct {
 	h        *history
 	requests []*request
 	heard    []event
-	owners   map[lockOwner]*ledge
+	owners   map[lockOwner]*ownerHistory
 	ops      []oracle.Op
 }
 
 // readRecord turns the events into operations and proofs.
 func (h *history) readRecord(events []event) *record {
-	r := &record{h: h, owners: make(map[lockOwner]*ledge)}
+	r := &record{h: h, owners: make(map[lockOwner]*ownerHistory)}
 	type key struct {
 		who string
 		id  int64
@@ -93,10 +93,10 @@ func (h *history) readRecord(events []event) *record {
 
 // meet finds the owners, and when each was told that another owner has the lock.
 func (r *record) meet() {
-	owner := func(q *request, name string) *ledge {
+	owner := func(q *request, name string) *ownerHistory {
 		o := r.owners[lockOwner{q.Name, name}]
 		if o == nil {
-			o = &ledge{first: q.At, who: q.Who, fences: make(map[uint64]bool)}
+			o = &ownerHistory{first: q.At, who: q.Who, fences: make(map[uint64]bool)}
 			r.owners[lockOwner{q.Name, name}] = o
 		}
 
@@ -172,7 +172,7 @@ func (r *record) acquire(q *request, owner, told string) {
 
 // waitedBefore returns when the owner sent the last request that the server had answered with
 // "held" by a time, or 0.
-func (o *ledge) waitedBefore(at int64) (sent int64) {
+func (o *ownerHistory) waitedBefore(at int64) (sent int64) {
 	for _, a := range o.waits {
 		if a.at <= at {
 			sent = a.sent
@@ -281,7 +281,7 @@ func (r *record) fill() {
 // is known. A request that runs after a release makes a new place in the line. That place may get
 // the lock again, until the owner releases it, too. The same goes for an owner whose lease has
 // expired, and which was then told that another owner has the lock.
-func (r *record) had(mine *ledge, q *request) {
+func (r *record) had(mine *ownerHistory, q *request) {
 	refused := mine.waitedBefore(q.to)
 	switch {
 	case len(mine.fences) == 0:
@@ -299,7 +299,7 @@ func (r *record) had(mine *ledge, q *request) {
 }
 
 // mayAskAfter reports whether a request for the lock may have run between two times.
-func (o *ledge) mayAskAfter(from, to int64) bool {
+func (o *ownerHistory) mayAskAfter(from, to int64) bool {
 	return slices.ContainsFunc(o.asks, func(q *request) bool { return q.to > from && q.At < to })
 }
 

@@ -149,12 +149,12 @@ func (r *round) run(ctx context.Context) (err error) {
 		return r.runScenes(ctx)
 	}
 
-	if err := r.fleet.startCrowds(all); err != nil {
+	if err := r.fleet.startGenerators(all); err != nil {
 		return err
 	}
 
-	pause(ctx, time.Second) // so that the crowds have their connections
-	if err := r.harm(ctx); err != nil {
+	pause(ctx, time.Second) // so that the load generators have their connections
+	if err := r.injectFaults(ctx); err != nil {
 		return err
 	}
 
@@ -201,8 +201,8 @@ func (r *round) prepare(ctx context.Context) error {
 	return createLedger(ctx, filepath.Join(r.dir, databaseFile), r.Locks)
 }
 
-// harm alternates between times with faults and times without, and ends without.
-func (r *round) harm(ctx context.Context) error {
+// injectFaults alternates between times with faults and times without, and ends without.
+func (r *round) injectFaults(ctx context.Context) error {
 	n := newNemesis(r)
 	end := time.Now().Add(r.Lasts)
 	least, most := r.spell()
@@ -269,7 +269,7 @@ func (r *round) rest(ctx context.Context) error {
 // its client: then it must have no lock on the server any more.
 func (r *round) stop(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, s := range slices.Concat(r.fleet.slots, r.fleet.crowds) {
+	for _, s := range slices.Concat(r.fleet.slots, r.fleet.generators) {
 		wg.Go(func() {
 			name := s.Worker.Name
 			r.fleet.end(s)

@@ -85,7 +85,7 @@ func (w *worker) runScene(ctx context.Context, s *scene) {
 	defer stop()
 
 	if err := w.client.Close(closing); err != nil {
-		w.odd(0, "", "Close: %v", err)
+		w.reportViolation(0, "", "Close: %v", err)
 	}
 }
 

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// scenePromises are judged for each workload of each scene. Where time matters, they judge only
+// sceneInvariants are checked for each workload of each scene. Where time matters, they judge only
 // what no process and no server was stalled in, so that a busy machine raises no alarm.
-var scenePromises = []promise{
-	{name: "slots stay busy", broken: inEachWorkload(idleSlots)},
-	{name: "a process is served in order", broken: inEachWorkload(servedOutOfOrder)},
-	{name: "All gets its turn", broken: inEachWorkload(starvedAlls)},
-	{name: "a wait behind holders matches ErrHeld", broken: inEachWorkload(falseOutages)},
-	{name: "WithMaxHold counts from the last grant", broken: inEachWorkload(wrongMaxHolds)},
-	{name: "All has the slot of its semaphore", broken: inEachWorkload(wrongSlotsOfAll)},
-	{name: "Pass and Reentrant work without faults", broken: inEachWorkload(needlessFailures)},
-	{name: "a ticket lasts until it is adopted", broken: inEachWorkload(destroyedTickets)},
-	{name: "no lease is lost without a cause", broken: inEachWorkload(needlessLosses)},
+var sceneInvariants = []invariant{
+	{name: "slots stay busy", check: inEachWorkload(idleSlots)},
+	{name: "a process is served in order", check: inEachWorkload(servedOutOfOrder)},
+	{name: "All gets its turn", check: inEachWorkload(starvedAlls)},
+	{name: "a wait behind holders matches ErrHeld", check: inEachWorkload(falseOutages)},
+	{name: "WithMaxHold counts from the last grant", check: inEachWorkload(wrongMaxHolds)},
+	{name: "All has the slot of its semaphore", check: inEachWorkload(wrongSlotsOfAll)},
+	{name: "Pass and Reentrant work without faults", check: inEachWorkload(needlessFailures)},
+	{name: "a ticket lasts until it is adopted", check: inEachWorkload(destroyedTickets)},
+	{name: "no lease is lost without a cause", check: inEachWorkload(needlessLosses)},
 }
 
 // A workloadHistory is the part of a history that is about one workload.

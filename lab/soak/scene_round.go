@@ -72,7 +72,7 @@ func (r *round) runScene(ctx context.Context, s *scene) error {
 
 	r.journal.write(event{What: quiet, At: s.From, Until: s.faultAt()})
 	pauseUntil(ctx, s.faultAt())
-	err := r.group.host.Try(func() {
+	err := r.group.tb.Try(func() {
 		if s.Situation == replicasHang {
 			r.group.hangReplicas(ctx)
 		} else {
@@ -161,18 +161,18 @@ func (r *round) watchServers(ctx context.Context, s *scene, until int64) {
 // preventFailovers keeps the servers from taking a busy machine for a failure.
 func (g *group) preventFailovers() error {
 	const minute = "60000"
-	return g.host.Try(func() {
+	return g.tb.Try(func() {
 		for _, s := range g.servers {
-			s.Do(&g.host, "CONFIG", "SET", "cluster-node-timeout", minute)
+			s.Do(&g.tb, "CONFIG", "SET", "cluster-node-timeout", minute)
 		}
 
 		for _, sentinel := range g.sentinels {
-			sentinel.Do(&g.host, "SENTINEL", "SET", redistest.SentinelName, "down-after-milliseconds", minute)
+			sentinel.Do(&g.tb, "SENTINEL", "SET", redistest.SentinelName, "down-after-milliseconds", minute)
 		}
 
 		g.heal() // one may have begun already
 		if err := g.look(); err != nil {
-			g.host.Fatal(err)
+			g.tb.Fatal(err)
 		}
 	})
 }
@@ -193,7 +193,7 @@ func (g *group) hangReplicas(ctx context.Context) {
 
 // moveSlot moves the slot of a scene to another primary, and stands still in the middle for longer than the TTL.
 func (g *group) moveSlot(ctx context.Context, s *scene) {
-	cluster, key := redistest.ClusterOf(&g.host, g.servers), s.hashTags()[0]
+	cluster, key := redistest.ClusterOf(&g.tb, g.servers), s.hashTags()[0]
 	primaries := *g.primaries.Load()
 	to := primaries[(slices.Index(primaries, cluster.Primary(key))+1)%len(primaries)]
 	movesFirst := func(key string) bool { return strings.Contains(key, ":lk-") != s.LocksMoveFirst }

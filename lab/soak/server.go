@@ -144,7 +144,7 @@ func (s *server) routes() (first []string, all []route) {
 	return []string{s.Addr()}, []route{{s.Addr(), s.Addr()}}
 }
 
-// keysOf returns the keys of a server, without those of the crowds.
+// keysOf returns the keys of a server, without those of the load generators.
 func keysOf(ctx context.Context, conn *redistest.Conn) ([]string, error) {
 	reply, err := conn.Do(ctx, "KEYS", "*")
 	if err != nil {
@@ -153,7 +153,7 @@ func keysOf(ctx context.Context, conn *redistest.Conn) ([]string, error) {
 
 	var keys []string
 	for _, key := range reply.([]any) {
-		if !strings.Contains(key.(string), crowdPrefix) {
+		if !strings.Contains(key.(string), generatorPrefix) {
 			keys = append(keys, key.(string))
 		}
 	}

@@ -49,7 +49,7 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	assert.NotEqual(t, sum.total(), 0, "no fault was injected")
 	for _, adapter := range []string{onGoRedis, onRueidis, onRedigo} {
-		assert.NotEqual(t, sum.crowds[adapter].Working, 0, "the crowd acquired no lock", adapter)
+		assert.NotEqual(t, sum.generators[adapter].Working, 0, "the load generator acquired no lock", adapter)
 	}
 	assert.NotEqual(t, sum.sharers, 0, "shared locks were never used")
 	assert.NotEqual(t, sum.ofAll, 0, "All was never used")

@@ -35,7 +35,7 @@ type summary struct {
 	lossy      int // rounds in which Redis loses its memory
 	broken     int // lossy rounds in which two processes had a lock; that is no violation there
 	violations int
-	announced  map[string]int // violations that a failover explains, by promise
+	announced  map[string]int // violations that a failover explains, by invariant
 
 	periods, busyPeriods int // fault-free periods, and those in which the host was too busy to judge timing
 
@@ -44,7 +44,7 @@ type summary struct {
 	failedAdoptions        int   // while replicas hung
 	movedLeases            int   // held through the move of their slot
 
-	crowds map[string]rig.Tally // by adapter
+	generators map[string]rig.Tally // by adapter
 
 	gaps []int64 // without faults, from the end of one hold to the next waiter's
 
@@ -60,7 +60,7 @@ type summary struct {
 }
 
 func newSummary() *summary {
-	return &summary{faults: make(map[string]int), announced: make(map[string]int), kinds: make(map[what]int), crowds: make(map[string]rig.Tally)}
+	return &summary{faults: make(map[string]int), announced: make(map[string]int), kinds: make(map[what]int), generators: make(map[string]rig.Tally)}
 }
 
 // add adds the figures of a round.
@@ -69,7 +69,7 @@ func (s *summary) add(h *history, violations int) {
 	s.violations += violations
 	s.calls += len(h.calls)
 	if !h.Scenes {
-		s.steps += len(h.seen().steps)
+		s.steps += len(h.oracleInput().steps)
 	}
 
 	for _, q := range h.quiets {
@@ -107,7 +107,7 @@ func (s *summary) add(h *history, violations int) {
 	}
 
 	if !h.Lossy {
-		v := h.seen().leases()
+		v := h.oracleInput().leases()
 		s.histories, s.requests, s.undecided = s.histories+v.Checked, s.requests+v.Ops, s.undecided+v.Undecided
 		return
 	}
@@ -191,7 +191,7 @@ func (s *summary) addEvent(e event) {
 	case passed, adopts, reentered, ran:
 		s.kinds[e.What]++
 	case tallied:
-		s.crowds[e.Text] = s.crowds[e.Text].Add(*e.Tally)
+		s.generators[e.Text] = s.generators[e.Text].Add(*e.Tally)
 	case wrote:
 		s.commits++
 	case fenced:
@@ -244,9 +244,9 @@ func (s *summary) print(w io.Writer) {
 			s.scenes, short(s.sceneStalls), short(s.sceneTime), s.failedAdoptions, s.movedLeases)
 	}
 
-	for _, adapter := range slices.Sorted(maps.Keys(s.crowds)) {
-		c := s.crowds[adapter]
-		line("the crowd on %s: %d of %d calls worked; at most %d connections, %d goroutines and %d MiB", adapter, c.Working, c.Calls, c.Connections, c.Goroutines, c.Heap>>20)
+	for _, adapter := range slices.Sorted(maps.Keys(s.generators)) {
+		c := s.generators[adapter]
+		line("the load generator on %s: %d of %d calls worked; at most %d connections, %d goroutines and %d MiB", adapter, c.Working, c.Calls, c.Connections, c.Goroutines, c.Heap>>20)
 	}
 
 	line("%d faults of %d kinds:", s.total(), len(s.faults))
@@ -277,8 +277,8 @@ func (s *summary) print(w io.Writer) {
 
 	if len(s.announced) > 0 {
 		line("where they have lost writes to a lock, or a replaced primary has answered, these promises did not hold, as announced:")
-		for _, promise := range slices.Sorted(maps.Keys(s.announced)) {
-			line("  %4d %s", s.announced[promise], promise)
+		for _, name := range slices.Sorted(maps.Keys(s.announced)) {
+			line("  %4d %s", s.announced[name], name)
 		}
 	}
 

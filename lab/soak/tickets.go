@@ -28,7 +28,7 @@ func (c *call) pass(lease *lockkeeper.Lease) bool {
 		c.w.tickets.write(e)
 	case kindLost, kindUnavailable, kindClosed:
 	default:
-		c.odd("Pass: %v", err)
+		c.reportViolation("Pass: %v", err)
 	}
 
 	_ = lease.Release(context.Background()) // it must leave the ticket alone
@@ -46,7 +46,7 @@ func (w *worker) adoptTickets(ctx context.Context, rng *rand.Rand) {
 	}
 
 	if err != nil {
-		w.odd(0, "", "read the tickets: %v", err)
+		w.reportViolation(0, "", "read the tickets: %v", err)
 		return
 	}
 
@@ -76,7 +76,7 @@ func (c *call) adopt(ctx context.Context, ticket string) {
 	if err != nil {
 		c.note(event{What: failed, Text: string(kindOf(err)), Error: refusalOf(err)})
 		if kindOf(err) == unknown {
-			c.odd("Adopt: %v", err)
+			c.reportViolation("Adopt: %v", err)
 		}
 
 		return

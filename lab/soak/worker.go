@@ -41,7 +41,7 @@ type assignment struct {
 	CloseFirst bool              `json:"close_first"` // call Client.Close while other calls are in progress
 	Lull       bool              `json:"lull"`        // make no calls until told to
 	Scenes     bool              `json:"scenes"`      // make only the calls of the scenes that follow on the input
-	Crowd      bool              `json:"crowd"`       // make only the calls of a crowd
+	Generator  bool              `json:"crowd"`       // make only the calls of a load generator
 }
 
 // A lockSpec is one of the few locks that all workers use.
@@ -160,8 +160,8 @@ func (w *worker) serve(ctx context.Context) error {
 		return w.serveScenes(ctx, link.conn, logger)
 	}
 
-	if w.Crowd {
-		return w.serveCrowd(ctx, link, logger)
+	if w.Generator {
+		return w.generateLoad(ctx, link, logger)
 	}
 
 	conn := &recorder{Conn: link.conn, journal: w.journal}
@@ -223,7 +223,7 @@ func (w *worker) close() {
 	w.journal.write(event{What: closing})
 	began := time.Now()
 	if err := w.client.Close(ctx); err != nil {
-		w.odd(0, "", "Close: %v", err)
+		w.reportViolation(0, "", "Close: %v", err)
 	}
 
 	w.journal.write(event{What: closed, N: int64(time.Since(began))})
@@ -267,9 +267,9 @@ func (w *worker) pulse(ctx context.Context) {
 	}
 }
 
-// odd notes something that must never happen. The parent fails the run.
-func (w *worker) odd(call int64, name, format string, args ...any) {
-	w.journal.write(event{What: odd, Call: call, Name: name, Text: fmt.Sprintf(format, args...)})
+// reportViolation records something that must never happen. The parent fails the run.
+func (w *worker) reportViolation(call int64, name, format string, args ...any) {
+	w.journal.write(event{What: unexpected, Call: call, Name: name, Text: fmt.Sprintf(format, args...)})
 }
 
 // checkLibrary checks that Close has joined the library's own goroutines. Those of the Redis

@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
-// A world is a history in progress.
-type world struct {
+// A simulation runs one workload with its faults, and records the history.
+type simulation struct {
 	params
 	seed   uint64
 	zero   time.Time
@@ -22,34 +22,34 @@ type world struct {
 	slots  []*slot
 	plan   []fault
 
-	mu        sync.Mutex
-	owners    map[ownerID]*owner
-	order     []*owner // in the order in which they were first seen
-	ran       map[running][]oracle.Time
-	grants    map[string]map[string]grant // by lock, after the last script
-	paths     map[string]int              // of the scripts of sharers, see countPath
-	happens   map[kind]int
-	pairs     map[[2]string]bool // of features that a hold has combined
-	harms     []harm
-	failed    oracle.Time // when a request of a go-redis client last failed without an answer
-	calls     int64
-	nests     int // leases that reentrant calls have shared
-	given     int // releases, by workers and at the end of bodies
-	ops       int // requests that run a script
-	log       []note
-	history   history
-	roomSince map[string]oracle.Time // by lock, see sawRoom
-	all       []*process
+	mu           sync.Mutex
+	owners       map[ownerID]*owner
+	order        []*owner // in the order in which they were first seen
+	ran          map[running][]oracle.Time
+	grants       map[string]map[string]grant // by lock, after the last script
+	paths        map[string]int              // of the scripts of sharers, see countPath
+	happens      map[kind]int
+	pairs        map[[2]string]bool // of features that a hold has combined
+	faultWindows []faultWindow
+	failed       oracle.Time // when a request of a go-redis client last failed without an answer
+	calls        int64
+	nests        int // leases that reentrant calls have shared
+	given        int // releases, by workers and at the end of bodies
+	ops          int // requests that run a script
+	log          []note
+	history      history
+	roomSince    map[string]oracle.Time // by lock, see sawRoom
+	all          []*process
 }
 
 // A history is the record for the oracles.
 type history struct {
-	holds   []*hold
-	steps   []oracle.Step
-	ops     []operation
-	waits   []oracle.Wait
-	answers []oracle.Answer
-	odd     []oracle.Violation
+	holds      []*hold
+	steps      []oracle.Step
+	ops        []operation
+	waits      []oracle.Wait
+	answers    []oracle.Answer
+	violations []oracle.Violation
 
 	newcomers []oracle.Place // that got a lock without a place in its line
 	turns     []oracle.Hold  // of reentrant calls; the lock is the lease that they share
@@ -70,7 +70,7 @@ type Result struct {
 	Checked    int          // operations that oracle.Leases has checked
 	Faults     map[kind]int // that happened
 	Violations []oracle.Violation
-	world      *world
+	sim        *simulation
 }
 
 // An operation is the task of a script for one owner.
@@ -84,21 +84,21 @@ const prefix = "lockkeeper:"
 // healWithin returns how long a call may still wait after the end of all faults. A client notices a silent
 // subscription after 6 s and replaces it within 2 s. A lock that was handed to a dead process lasts 4 s, or
 // as long as the process has extended it.
-func (w *world) healWithin() time.Duration {
-	return 11*time.Second + max(4*time.Second, w.longest()) + w.pause
+func (sim *simulation) healWithin() time.Duration {
+	return 11*time.Second + max(4*time.Second, sim.longest()) + sim.pause
 }
 
 // longest returns how long a key may live without a renewal.
-func (w *world) longest() time.Duration {
-	ttl := slices.Max(w.ttls)
+func (sim *simulation) longest() time.Duration {
+	ttl := slices.Max(sim.ttls)
 	return max(ttl, 2*min(ttl, mostWork)) // hold extends leases by up to twice this minimum
 }
 
 // delayBeyondUndo returns the longest delay of a request that may arrive after its client's last release, or 0. Such a
 // request can acquire a lock that stays until its TTL. A client releases for two TTLs, with pauses of half a second.
-func (w *world) delayBeyondUndo() (longest time.Duration) {
-	lastRelease := 2*slices.Min(w.ttls) - 500*time.Millisecond
-	for _, f := range w.plan {
+func (sim *simulation) delayBeyondUndo() (longest time.Duration) {
+	lastRelease := 2*slices.Min(sim.ttls) - 500*time.Millisecond
+	for _, f := range sim.plan {
 		if f.Kind == lateRequest && f.Lasts > lastRelease {
 			longest = max(longest, f.Lasts)
 		}
@@ -109,68 +109,68 @@ func (w *world) delayBeyondUndo() (longest time.Duration) {
 
 // A Played is a history that has ended.
 type Played struct {
-	w           *world
+	sim         *simulation
 	healed, end oracle.Time
 }
 
 // Play plays the history of a seed. It must be called in a bubble.
 func Play(seed uint64, p params) Played {
-	w := newWorld(seed, p)
+	sim := newSimulation(seed, p)
 	ctx, cancel := context.WithCancel(context.Background())
-	w.ctx = ctx
-	for i := range w.clients {
-		s := &slot{w: w, index: i}
+	sim.ctx = ctx
+	for i := range sim.clients {
+		s := &slot{sim: sim, index: i}
 		s.replace()
-		w.slots = append(w.slots, s)
+		sim.slots = append(sim.slots, s)
 	}
 
 	var work, around sync.WaitGroup
 	quiet, stop := context.WithCancel(context.Background())
-	around.Go(func() { w.server.drift(quiet) })
-	for _, s := range w.slots {
-		for j := range w.workers {
+	around.Go(func() { sim.server.drift(quiet) })
+	for _, s := range sim.slots {
+		for j := range sim.workers {
 			k := newWorker(s, j)
 			work.Go(k.run)
 		}
 	}
 
-	w.nemesis()
-	healed := w.now() + oracle.Time(w.server.back) // keys live longer if the server's clock was set back
+	sim.nemesis()
+	healed := sim.now() + oracle.Time(sim.server.back) // keys live longer if the server's clock was set back
 	finished := make(chan struct{})
 	go func() {
 		work.Wait()
 		close(finished)
 	}()
-	healed = w.await(finished, healed)
-	end := w.now()
+	healed = sim.await(finished, healed)
+	end := sim.now()
 	cancel()
 	<-finished
 	settled := seed%2 == 0
 	if settled { // after this pause, only renewals can have kept a key alive
-		time.Sleep(w.delayBeyondUndo() + w.longest() + w.server.back + time.Second)
+		time.Sleep(sim.delayBeyondUndo() + sim.longest() + sim.server.back + time.Second)
 	}
 
-	w.closeAll()
-	w.leftovers(settled)
+	sim.closeAll()
+	sim.leftovers(settled)
 	stop()
 	around.Wait()
-	w.server.close()
-	return Played{w, healed, end}
+	sim.server.close()
+	return Played{sim, healed, end}
 }
 
-func newWorld(seed uint64, p params) *world {
-	w := &world{
+func newSimulation(seed uint64, p params) *simulation {
+	sim := &simulation{
 		seed: seed, params: p, zero: time.Now().Add(-time.Second), table: newTable(p.flaw),
 		owners: make(map[ownerID]*owner), ran: make(map[running][]oracle.Time), grants: make(map[string]map[string]grant), happens: make(map[kind]int),
 		pairs: make(map[[2]string]bool), paths: make(map[string]int), roomSince: make(map[string]oracle.Time),
 	}
-	w.plan = plan(w.params, source(seed, 2))
-	w.server = newServer(w)
-	return w
+	sim.plan = plan(sim.params, source(seed, 2))
+	sim.server = newServer(sim)
+	return sim
 }
 
 // now returns the time of the history. It begins at one second, so that 0 can mean never.
-func (w *world) now() oracle.Time { return oracle.Time(time.Since(w.zero)) }
+func (sim *simulation) now() oracle.Time { return oracle.Time(time.Since(sim.zero)) }
 
 // staleMost is the longest time for which a client may still find dead connections.
 const staleMost = 5 * time.Minute
@@ -178,17 +178,17 @@ const staleMost = 5 * time.Minute
 // await waits until the work is finished, or until a call has waited for longer than the oracle allows. It
 // returns the time from which on all was well. This may be later than the end of the faults: go-redis may
 // still have connections that died silently. It uses one after the other, and each costs a request.
-func (w *world) await(finished <-chan struct{}, healed oracle.Time) (well oracle.Time) {
+func (sim *simulation) await(finished <-chan struct{}, healed oracle.Time) (well oracle.Time) {
 	well = healed
 	for {
 		select {
 		case <-finished:
-		case <-time.After(time.Duration(well-w.now()) + w.healWithin() + time.Second):
+		case <-time.After(time.Duration(well-sim.now()) + sim.healWithin() + time.Second):
 		}
 
-		w.mu.Lock()
-		failed := min(w.failed, healed+oracle.Time(staleMost))
-		w.mu.Unlock()
+		sim.mu.Lock()
+		failed := min(sim.failed, healed+oracle.Time(staleMost))
+		sim.mu.Unlock()
 		if failed <= well {
 			return well
 		}
@@ -198,35 +198,35 @@ func (w *world) await(finished <-chan struct{}, healed oracle.Time) (well oracle
 }
 
 // nemesis starts the faults of the plan at their times, and then heals those that still last.
-func (w *world) nemesis() {
-	rng := source(w.seed, 3)
+func (sim *simulation) nemesis() {
+	rng := source(sim.seed, 3)
 	start := time.Now()
-	for _, f := range w.plan {
+	for _, f := range sim.plan {
 		time.Sleep(f.At - time.Since(start))
-		w.strike(f, rng)
+		sim.strike(f, rng)
 	}
 
-	time.Sleep(w.until - time.Since(start))
-	w.server.heal()
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	time.Sleep(sim.until - time.Since(start))
+	sim.server.heal()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.note("", "everything is healed", "", "")
+	sim.note("", "everything is healed", "", "")
 }
 
-func (w *world) strike(f fault, rng *rand.Rand) {
+func (sim *simulation) strike(f fault, rng *rand.Rand) {
 	oneRequest := false
 	for _, k := range ofRequests {
 		oneRequest = oneRequest || k == f.Kind
 	}
 
 	if !oneRequest { // the others are counted when they hit a request
-		w.happened(f)
+		sim.happened(f)
 	}
 
-	switch s := w.slots[f.Who]; {
+	switch s := sim.slots[f.Who]; {
 	case f.Kind.isGlobal():
-		w.server.apply(f, rng)
+		sim.server.apply(f, rng)
 	case f.Kind == closes:
 		s.close()
 	case f.Kind == crashed:
@@ -236,27 +236,27 @@ func (w *world) strike(f fault, rng *rand.Rand) {
 	}
 }
 
-// A harm is a time in which a fault may have kept a process from sending requests or from getting answers
+// A faultWindow is a period in which a fault may have kept a process from sending requests or from getting answers
 // and messages.
-type harm struct {
+type faultWindow struct {
 	who      string // the process; "" means all
 	from, to oracle.Time
 }
 
-// happened counts a fault, and records its harm.
-func (w *world) happened(f fault) {
+// happened counts a fault, and records its window.
+func (sim *simulation) happened(f fault) {
 	who := ""
 	if !f.Kind.isGlobal() {
-		who = w.slots[f.Who].current().name
+		who = sim.slots[f.Who].current().name
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.happens[f.Kind]++
-	w.note(who, "FAULT", "", f.String())
-	now := w.now()
-	w.harms = append(w.harms, harm{who, now, now + oracle.Time(f.Lasts+f.Kind.felt())})
+	sim.happens[f.Kind]++
+	sim.note(who, "FAULT", "", f.String())
+	now := sim.now()
+	sim.faultWindows = append(sim.faultWindows, faultWindow{who, now, now + oracle.Time(f.Lasts+f.Kind.felt())})
 }
 
 // felt returns how long a fault may have an effect after its end: until the client has given up a request,
@@ -284,10 +284,10 @@ func (k kind) felt() time.Duration {
 // repeated it.
 const requestFailed = 4 * time.Second
 
-// harmed reports whether a process was harmed at any time between from and to.
-func (w *world) harmed(who string, from, to oracle.Time) bool {
-	for _, h := range w.harms {
-		if (h.who == "" || h.who == who) && h.from <= to && from <= h.to {
+// inFaultWindow reports whether a fault may have affected a process at any time between from and to.
+func (sim *simulation) inFaultWindow(who string, from, to oracle.Time) bool {
+	for _, window := range sim.faultWindows {
+		if (window.who == "" || window.who == who) && window.from <= to && from <= window.to {
 			return true
 		}
 	}
@@ -296,15 +296,15 @@ func (w *world) harmed(who string, from, to oracle.Time) bool {
 }
 
 // closeAll closes all clients of the history, and their connections.
-func (w *world) closeAll() {
+func (sim *simulation) closeAll() {
 	var all sync.WaitGroup
-	for _, p := range w.all {
+	for _, p := range sim.all {
 		all.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 
 			if err := p.client.Close(ctx); err != nil {
-				w.odd(p.name, "", fmt.Sprintf("Close has not ended after a minute: %v", err))
+				sim.reportViolation(p.name, "", fmt.Sprintf("Close has not ended after a minute: %v", err))
 			}
 
 			p.hangUp()
@@ -314,14 +314,14 @@ func (w *world) closeAll() {
 	all.Wait()
 }
 
-// odd records a violation that no oracle looks for.
-func (w *world) odd(who, lock, text string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// reportViolation records a violation that no oracle looks for.
+func (sim *simulation) reportViolation(who, lock, text string) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
 
-	w.oddLocked(who, lock, text)
+	sim.reportViolationLocked(who, lock, text)
 }
 
-func (w *world) oddLocked(who, lock, text string) {
-	w.history.odd = append(w.history.odd, oracle.Violation{Oracle: "odd", Lock: lock, At: w.now(), Text: who + " " + text})
+func (sim *simulation) reportViolationLocked(who, lock, text string) {
+	sim.history.violations = append(sim.history.violations, oracle.Violation{Oracle: "assertion", Lock: lock, At: sim.now(), Text: who + " " + text})
 }

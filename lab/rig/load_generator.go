@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// Moment is the time that a Crowd sums up in one Tally.
+	// Moment is the time that a LoadGenerator sums up in one Tally.
 	Moment = 100 * time.Millisecond
 
-	// InTime is how long a call or a command may take and still count as working.
-	InTime = time.Second
+	// SuccessTimeout is how long a call or a command may take and still count as working.
+	SuccessTimeout = time.Second
 )
 
-// A Crowd is a busy service. Its calls arrive at a fixed rate, whether or not earlier ones have returned. Beside them,
-// one goroutine sends the application's own commands.
-type Crowd struct {
+// A LoadGenerator simulates a busy service. It starts calls at a fixed rate, whether or not earlier ones have returned.
+// Meanwhile, one goroutine sends the application's own commands.
+type LoadGenerator struct {
 	Rate    float64                                // calls a second
 	Call    func(ctx context.Context, n int) error // the n-th call
 	Command func(ctx context.Context) error
@@ -35,7 +35,7 @@ type Crowd struct {
 type Tally struct {
 	From           time.Time
 	Calls          int
-	Working        int // that have succeeded within InTime
+	Working        int // that have succeeded within SuccessTimeout
 	Pending        int // that have not returned yet
 	FailedCommands int
 	Usage
@@ -64,23 +64,23 @@ func (u Usage) Max(other Usage) Usage {
 }
 
 // Run makes calls until ctx ends, and waits for them.
-func (c *Crowd) Run(ctx context.Context) {
+func (g *LoadGenerator) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 
-	c.began = time.Now()
-	all.Go(func() { every(ctx, Moment/5, c.noteUsage) })
-	all.Go(func() { every(ctx, Moment/5, func() { c.sendCommand(ctx) }) })
+	g.began = time.Now()
+	all.Go(func() { every(ctx, Moment/5, g.noteUsage) })
+	all.Go(func() { every(ctx, Moment/5, func() { g.sendCommand(ctx) }) })
 	for n := 0; ctx.Err() == nil; n++ {
-		due := c.began.Add(time.Duration(float64(n) / c.Rate * float64(time.Second)))
+		due := g.began.Add(time.Duration(float64(n) / g.Rate * float64(time.Second)))
 		time.Sleep(time.Until(due))
-		c.update(due, func(t *Tally) {
+		g.update(due, func(t *Tally) {
 			t.Calls++
 			t.Pending++
 		})
 		all.Go(func() {
-			works := c.Call(ctx, n) == nil && time.Since(due) <= InTime
-			c.update(due, func(t *Tally) {
+			works := g.Call(ctx, n) == nil && time.Since(due) <= SuccessTimeout
+			g.update(due, func(t *Tally) {
 				t.Pending--
 				if works {
 					t.Working++
@@ -90,42 +90,42 @@ func (c *Crowd) Run(ctx context.Context) {
 	}
 }
 
-// Tallies returns the moments so far, in their order. Those of the last InTime are not final.
-func (c *Crowd) Tallies() []Tally {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// Tallies returns the moments so far, in their order. Those of the last SuccessTimeout are not final.
+func (g *LoadGenerator) Tallies() []Tally {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 
-	return slices.Clone(c.tallies)
+	return slices.Clone(g.tallies)
 }
 
-func (c *Crowd) update(at time.Time, change func(*Tally)) {
-	i := int(at.Sub(c.began) / Moment)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (g *LoadGenerator) update(at time.Time, change func(*Tally)) {
+	i := int(at.Sub(g.began) / Moment)
+	g.mu.Lock()
+	defer g.mu.Unlock()
 
-	for len(c.tallies) <= i {
-		c.tallies = append(c.tallies, Tally{From: c.began.Add(time.Duration(len(c.tallies)) * Moment)})
+	for len(g.tallies) <= i {
+		g.tallies = append(g.tallies, Tally{From: g.began.Add(time.Duration(len(g.tallies)) * Moment)})
 	}
 
-	change(&c.tallies[i])
+	change(&g.tallies[i])
 }
 
-func (c *Crowd) sendCommand(ctx context.Context) {
+func (g *LoadGenerator) sendCommand(ctx context.Context) {
 	sent := time.Now()
-	limited, cancel := context.WithTimeout(ctx, InTime)
+	limited, cancel := context.WithTimeout(ctx, SuccessTimeout)
 	defer cancel()
 
-	hasFailed := c.Command(limited) != nil || time.Since(sent) > InTime
+	hasFailed := g.Command(limited) != nil || time.Since(sent) > SuccessTimeout
 	if hasFailed && ctx.Err() == nil {
-		c.update(sent, func(t *Tally) { t.FailedCommands++ })
+		g.update(sent, func(t *Tally) { t.FailedCommands++ })
 	}
 }
 
-func (c *Crowd) noteUsage() {
+func (g *LoadGenerator) noteUsage() {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(heap)
 	now := Usage{countSockets(), runtime.NumGoroutine(), heap[0].Value.Uint64()}
-	c.update(time.Now(), func(t *Tally) { t.Usage = t.Max(now) })
+	g.update(time.Now(), func(t *Tally) { t.Usage = t.Max(now) })
 }
 
 // countSockets returns how many sockets this process has open, or 0 if the system does not tell.
