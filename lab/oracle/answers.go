@@ -15,13 +15,13 @@ func Answers(answers []Answer) (found []Violation) {
 			continue
 		}
 
-		allowed := "there was nothing to say"
+		allowed := "expected no such result"
 		if len(a.Allowed) > 0 {
-			allowed = "it may have been " + strings.Join(a.Allowed, " or ")
+			allowed = "expected " + strings.Join(a.Allowed, " or ")
 		}
 
 		found = append(found, Violation{Oracle: "O7", Lock: a.Lock, At: a.At,
-			Text: fmt.Sprintf("%s was told %q about %s at %v: %s", a.Who, a.Said, a.Lock, a.At, allowed)})
+			Text: fmt.Sprintf("%s got %q for %s at %v: %s", a.Who, a.Said, a.Lock, a.At, allowed)})
 	}
 
 	return found
@@ -36,14 +36,14 @@ func Losses(holds []Hold) (found []Violation) {
 			continue
 		}
 
-		text := fmt.Sprintf("%s was lost before its time: %v was told so at %v", h.Lock, h, h.Early)
+		text := fmt.Sprintf("%s was lost before expiry: %v was notified at %v", h.Lock, h, h.Early)
 		if len(h.Proofs) > 0 {
-			carried := h.carried()
-			if h.Early >= carried {
+			expiry := h.confirmedUntil()
+			if h.Early >= expiry {
 				continue
 			}
 
-			text += fmt.Sprintf(", %s too early", h.Early.until(carried))
+			text += fmt.Sprintf(", %s too early", h.Early.until(expiry))
 		}
 
 		found = append(found, Violation{Oracle: "O7", Lock: h.Lock, At: h.Early, Text: text})

@@ -15,12 +15,12 @@ func TestAnswersDetectsIncorrectResults(t *testing.T) {
 		{
 			name:    "held instead of unavailable",
 			answers: []Answer{answerAt(1, "held", "unavailable")},
-			want:    []finding{{"L", ms(1), `told "held" about L at 0.001000 s: it may have been unavailable`}},
+			want:    []finding{{"L", ms(1), `got "held" for L at 0.001000 s: expected unavailable`}},
 		},
 		{
 			name:    "unavailable instead of held",
 			answers: []Answer{answerAt(1, "unavailable", "held")},
-			want:    []finding{{"L", ms(1), "may have been held"}},
+			want:    []finding{{"L", ms(1), "expected held"}},
 		},
 		{
 			name:    "granted after close",
@@ -30,14 +30,14 @@ func TestAnswersDetectsIncorrectResults(t *testing.T) {
 		{
 			name:    "no result is allowed",
 			answers: []Answer{answerAt(1, "granted")},
-			want:    []finding{{"L", ms(1), "nothing to say"}},
+			want:    []finding{{"L", ms(1), "expected no such result"}},
 		},
 		{
 			name:    "prefix of an allowed result",
 			answers: []Answer{answerAt(1, "lo", "lost")},
 			want:    []finding{{"L", ms(1), ""}},
 		},
-		{name: "empty result", answers: []Answer{answerAt(1, "", "lost")}, want: []finding{{"L", ms(1), `told ""`}}},
+		{name: "empty result", answers: []Answer{answerAt(1, "", "lost")}, want: []finding{{"L", ms(1), `got ""`}}},
 		{
 			name: "two of four are wrong",
 			answers: []Answer{
@@ -93,7 +93,7 @@ func TestLossesDetectsPrematureLoss(t *testing.T) {
 			holds: []Hold{lost(12, proof(1, 10), proof(5, 15))},
 			want:  []finding{{"L", ms(12), "3ms too early"}},
 		},
-		{name: "without a proof", holds: []Hold{lost(5)}, want: []finding{{"L", ms(5), "was told so at 0.005000 s"}}},
+		{name: "without a proof", holds: []Hold{lost(5)}, want: []finding{{"L", ms(5), "was notified at 0.005000 s"}}},
 		{
 			name:  "second of two holds",
 			holds: []Hold{kept, lost(5, proof(1, 10))},

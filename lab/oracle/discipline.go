@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// nothing is the end of belief that has no proof.
+// nothing is the expiry of a lease that was never confirmed.
 const nothing Time = math.MinInt64
 
-// carried returns the time until which the proofs justify belief. A proof counts only if the
-// process learned of it before the previous ones had run out: belief that has ended does not come
+// confirmedUntil returns the expiry that the proofs confirm. A proof counts only if the
+// process learned of it before the previous ones had run out: an expired lease does not come
 // back. An event at the very instant of the end is no violation.
-func (h *Hold) carried() Time {
+func (h *Hold) confirmedUntil() Time {
 	if len(h.Proofs) == 0 || h.Proofs[0].Learned > h.Proofs[0].Until {
 		return nothing
 	}
@@ -28,9 +28,8 @@ func (h *Hold) carried() Time {
 	return until
 }
 
-// Discipline is O8: no process believes in a hold, or begins a step under it, before it has a
-// proof or after its proofs have run out. No step begins after belief has ended, for whatever
-// reason.
+// Discipline is O8: no process treats a lease as valid, or starts work under it, before the server
+// confirms it or after its confirmed expiry. No work starts after the lease has ended for any reason.
 func Discipline(holds []Hold, steps []Step) (found []Violation) {
 	for i := range holds {
 		if h := &holds[i]; h.To >= h.From {
@@ -43,31 +42,31 @@ func Discipline(holds []Hold, steps []Step) (found []Violation) {
 		if text := steps[i].outside(list); text != "" {
 			s := &steps[i]
 			found = append(found, Violation{Oracle: "O8", Lock: s.Lock, At: s.At, Text: fmt.Sprintf(
-				"%s (owner %s, fence %d) does a step under %s at %v %s", s.Who, s.Owner, s.Fence, s.Lock, s.At, text)})
+				"%s (owner %s, fence %d) started work under %s at %v, %s", s.Who, s.Owner, s.Fence, s.Lock, s.At, text)})
 		}
 	}
 
 	return found
 }
 
-// unproven adds the violations in the belief in one hold.
+// unproven adds a violation for each part of the hold that the server did not confirm.
 func (h *Hold) unproven(found []Violation) []Violation {
 	wrong := func(at Time, text string) {
 		found = append(found, Violation{Oracle: "O8", Lock: h.Lock, At: at,
-			Text: fmt.Sprintf("belief in %s, %v, %s", h.Lock, h, text)})
+			Text: fmt.Sprintf("lease on %s, %v, %s", h.Lock, h, text)})
 	}
-	carried := h.carried()
-	if carried == nothing {
-		wrong(h.From, "has no proof that was in time")
+	expiry := h.confirmedUntil()
+	if expiry == nothing {
+		wrong(h.From, "was not confirmed before expiry")
 		return found
 	}
 
 	if learned := h.Proofs[0].Learned; h.From < learned {
-		wrong(h.From, fmt.Sprintf("begins %s before its proof is there, at %v", h.From.until(learned), learned))
+		wrong(h.From, fmt.Sprintf("started %s before it was confirmed at %v", h.From.until(learned), learned))
 	}
 
-	if h.To > carried {
-		wrong(carried, fmt.Sprintf("is carried to %v only: %s too long", carried, carried.until(h.To)))
+	if h.To > expiry {
+		wrong(expiry, fmt.Sprintf("was confirmed only until %v; overrun: %s", expiry, expiry.until(h.To)))
 	}
 
 	return found
@@ -76,22 +75,22 @@ func (h *Hold) unproven(found []Violation) []Violation {
 // outside says why a step is not covered by its hold, or returns "". The holds are sorted by
 // turn. If several belong to the step, one that covers it is enough.
 func (s *Step) outside(holds []*Hold) (text string) {
-	text = "without a hold"
+	text = "without a lease"
 	for _, h := range holds[s.search(holds):] {
 		if s.compare(h) != 0 {
 			break
 		}
 
-		carried := h.carried()
+		expiry := h.confirmedUntil()
 		switch {
-		case carried == nothing:
-			text = "without a proof that was in time"
+		case expiry == nothing:
+			text = "with a lease that was not confirmed before expiry"
 		case s.At < max(h.From, h.Proofs[0].Learned):
-			text = fmt.Sprintf("%s before belief begins", s.At.until(max(h.From, h.Proofs[0].Learned)))
-		case s.At > carried:
-			text = fmt.Sprintf("%s after what its proofs carry, to %v", carried.until(s.At), carried)
+			text = fmt.Sprintf("%s before the lease started", s.At.until(max(h.From, h.Proofs[0].Learned)))
+		case s.At > expiry:
+			text = fmt.Sprintf("%s after the confirmed expiry at %v", expiry.until(s.At), expiry)
 		case s.At > h.To:
-			text = fmt.Sprintf("%s after belief has ended, at %v", h.To.until(s.At), h.To)
+			text = fmt.Sprintf("%s after the lease ended at %v", h.To.until(s.At), h.To)
 		default:
 			return ""
 		}

@@ -25,8 +25,8 @@ func ExampleLeases() {
 	}
 	// Output:
 	// O4 orders 0.007000 s
-	// no order of what has happened allows this answer: b (owner b.1) renews orders at 0.005000 s, TTL 1s, told yes at 0.007000 s; around it:
-	// 	a (owner a.1) acquires orders at 0.000000 s, TTL 1s, told yes at 0.001000 s, ends between 0.990000 s and 1.011000 s
+	// reply is not linearizable: b (owner b.1) renews orders at 0.005000 s, TTL 1s, succeeded at 0.007000 s; nearby operations:
+	// 	a (owner a.1) acquires orders at 0.000000 s, TTL 1s, succeeded at 0.001000 s, expires between 0.990000 s and 1.011000 s
 }
 
 // Two processes believe in the same lock for two milliseconds.
@@ -38,5 +38,5 @@ func Example() {
 	})
 	fmt.Println(found[0].Oracle, found[0].Text)
 	// Output:
-	// O1 two have orders: b (owner b.1, fence 8) from 0.008000 s to 0.020000 s, while a (owner a.1, fence 7) from 0.001000 s to 0.010000 s; both for 2ms
+	// O1 mutual exclusion violated on orders: b (owner b.1, fence 8) from 0.008000 s to 0.020000 s overlaps a (owner a.1, fence 7) from 0.001000 s to 0.010000 s; duration: 2ms
 }

@@ -15,11 +15,11 @@ func Execs(execs []Exec) (found []Violation) {
 		wrong := func(text string) { found = append(found, e.violation(text)) }
 		switch n := len(e.Ran); {
 		case n > 1:
-			wrong(fmt.Sprintf("has run %d times", n))
+			wrong(fmt.Sprintf("ran %d times", n))
 		case n == 1 && e.Outcome == No:
-			wrong("has run, although its caller was told that it has not")
+			wrong("ran, but was reported as rejected")
 		case n == 0 && e.Outcome == Yes:
-			wrong("has not run, although its caller was told that it has")
+			wrong("did not run, but was reported as successful")
 		}
 
 		if len(e.Ran) > 0 {
@@ -31,7 +31,7 @@ func Execs(execs []Exec) (found []Violation) {
 	tops := make(fenceTops)
 	for _, e := range ran {
 		if top := tops.excluding(&e.Under); top != nil && top.Fence > e.Under.Fence {
-			found = append(found, e.violation(fmt.Sprintf("has run after a write of %v", top)))
+			found = append(found, e.violation(fmt.Sprintf("ran after a write by %v", top)))
 			continue
 		}
 
@@ -43,5 +43,5 @@ func Execs(execs []Exec) (found []Violation) {
 
 func (e *Exec) violation(text string) Violation {
 	return Violation{Oracle: "O10", Lock: e.Under.Lock, At: e.At, Text: fmt.Sprintf(
-		"the write at %v under %s of %v %s", e.At, e.Under.Lock, &e.Under, text)}
+		"write at %v under %s by %v %s", e.At, e.Under.Lock, &e.Under, text)}
 }

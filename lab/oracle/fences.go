@@ -23,11 +23,11 @@ func Fences(holds []Hold) (found []Violation) {
 		var text string
 		switch top, twin := tops.excluding(h), shared[use{h.Lock, h.Fence}]; {
 		case h.Fence == 0:
-			text = fmt.Sprintf("a hold of %s has no fence: %v", h.Lock, h)
+			text = fmt.Sprintf("a hold of %s has no fencing token: %v", h.Lock, h)
 		case top != nil && h.Fence <= top.Fence:
-			text = fmt.Sprintf("the fence of %s does not grow: %v, after %v; %d too low", h.Lock, h, top, top.Fence-h.Fence+1)
+			text = fmt.Sprintf("fencing token of %s did not increase: %v, after %v; %d too low", h.Lock, h, top, top.Fence-h.Fence+1)
 		case twin != nil:
-			text = fmt.Sprintf("two holds of %s have one fence: %v, and %v", h.Lock, h, twin)
+			text = fmt.Sprintf("two holds of %s have the same fencing token: %v, and %v", h.Lock, h, twin)
 		default:
 			if tops.add(h); h.Slots > 0 {
 				shared[use{h.Lock, h.Fence}] = h

@@ -34,11 +34,11 @@ func TestFencesDetectsNonIncreasingTokens(t *testing.T) {
 			holds: []Hold{fencedHold("L", "a", 9, 0, 1), fencedHold("L", "b", 3, 2, 3), fencedHold("L", "c", 4, 4, 5)},
 			want:  []finding{{"L", ms(2), "after a"}, {"L", ms(4), "after a"}},
 		},
-		{name: "missing token", holds: []Hold{fencedHold("L", "a", 0, 0, 1)}, want: []finding{{"L", 0, "has no fence"}}},
+		{name: "missing token", holds: []Hold{fencedHold("L", "a", 0, 0, 1)}, want: []finding{{"L", 0, "has no fencing token"}}},
 		{
 			name:  "missing token between others",
 			holds: []Hold{fencedHold("L", "a", 1, 0, 1), fencedHold("L", "b", 0, 2, 3), fencedHold("L", "c", 2, 4, 5)},
-			want:  []finding{{"L", ms(2), "has no fence"}},
+			want:  []finding{{"L", ms(2), "has no fencing token"}},
 		},
 		{
 			name:  "same token at the same instant",

@@ -21,9 +21,9 @@ func TestOverlapsChecksSemaphoreSlots(t *testing.T) {
 		name, want string
 		third      Hold
 	}{
-		{name: "too many holders", third: slotHold("c", 2, 2, 3, 2, 10), want: "no room for c"},
-		{name: "occupied slot", third: slotHold("c", 1, 3, 3, 2, 10), want: "while b"},
-		{name: "exclusive holder", third: fencedHold("L", "c", 3, 2, 10), want: "while a"},
+		{name: "too many holders", third: slotHold("c", 2, 2, 3, 2, 10), want: "exceeded by c"},
+		{name: "occupied slot", third: slotHold("c", 1, 3, 3, 2, 10), want: "overlaps b"},
+		{name: "exclusive holder", third: fencedHold("L", "c", 3, 2, 10), want: "overlaps a"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			assertViolations(t, "O1", Overlaps([]Hold{a, b, tt.third}), finding{"L", ms(2), tt.want})
@@ -31,7 +31,7 @@ func TestOverlapsChecksSemaphoreSlots(t *testing.T) {
 	}
 
 	writer := fencedHold("L", "w", 1, 0, 10)
-	assertViolations(t, "O1", Overlaps([]Hold{writer, b}), finding{"L", ms(1), "while w"})
+	assertViolations(t, "O1", Overlaps([]Hold{writer, b}), finding{"L", ms(1), "overlaps w"})
 }
 
 func TestFencesChecksSemaphoreSlots(t *testing.T) {
@@ -45,7 +45,7 @@ func TestFencesChecksSemaphoreSlots(t *testing.T) {
 		{name: "writer below a slot's token", next: fencedHold("L", "c", 25, 3, 4), want: "after a"},
 		{name: "below the same slot's token", next: slotHold("c", 1, 3, 15, 3, 4), want: "after b"},
 		{name: "below the writer's token", next: slotHold("c", 2, 3, 5, 3, 4), want: "after w"},
-		{name: "same as another slot's token", next: slotHold("c", 2, 3, 20, 3, 4), want: "one fence"},
+		{name: "same as another slot's token", next: slotHold("c", 2, 3, 20, 3, 4), want: "same fencing token"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			assertViolations(t, "O3", Fences(append(before, tt.next)), finding{"L", ms(3), tt.want})
@@ -78,17 +78,17 @@ func TestTicketsDetectsInvalidTransfers(t *testing.T) {
 		{
 			name:      "adopted twice",
 			adoptions: []Hold{adopted, slotHold("c", 1, 2, 6, 50, 60)},
-			want:      []finding{{"L", ms(50), "and so has b"}},
+			want:      []finding{{"L", ms(50), "but the ticket was already adopted by b"}},
 		},
 		{
 			name:      "adopted in another slot",
 			adoptions: []Hold{slotHold("b", 0, 2, 5, 30, 40)},
-			want:      []finding{{"L", ms(30), "another slot"}},
+			want:      []finding{{"L", ms(30), "different slot"}},
 		},
 		{
 			name:      "adopted with the same token",
 			adoptions: []Hold{slotHold("b", 1, 2, 1, 30, 40)},
-			want:      []finding{{"L", ms(30), "larger fence"}},
+			want:      []finding{{"L", ms(30), "fencing token did not increase"}},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -117,9 +117,9 @@ func TestExecsDetectsInvalidWrites(t *testing.T) {
 		exec       Exec
 	}{
 		{name: "ran twice", exec: exec(b, Yes, 1, 2), want: "2 times"},
-		{name: "rejected but ran", exec: exec(b, No, 1), want: "has run, although"},
-		{name: "confirmed but never ran", exec: exec(b, Yes), want: "has not run"},
-		{name: "stale holder", exec: exec(a, Unknown, 4), want: "after a write of c"},
+		{name: "rejected but ran", exec: exec(b, No, 1), want: "ran, but"},
+		{name: "confirmed but never ran", exec: exec(b, Yes), want: "did not run"},
+		{name: "stale holder", exec: exec(a, Unknown, 4), want: "after a write by c"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			assertViolations(t, "O10", Execs([]Exec{tt.exec, exec(c, Yes, 3)}), finding{"L", ms(5), tt.want})

@@ -20,15 +20,15 @@ func blame(ops []*Op, culprit *Op, slack time.Duration) string {
 	}
 
 	var b strings.Builder
-	fmt.Fprintf(&b, "no order of what has happened allows this answer: %v", culprit)
+	fmt.Fprintf(&b, "reply is not linearizable: %v", culprit)
 	for i, op := range around[max(0, len(around)-mostAround):] {
 		if i == 0 {
-			b.WriteString("; around it:")
+			b.WriteString("; nearby operations:")
 		}
 
 		fmt.Fprintf(&b, "\n\t%v", op)
 		if op.Kind != Release && op.Outcome != No {
-			fmt.Fprintf(&b, ", ends between %v and %v", op.Call.add(op.TTL-slack), op.Return.add(op.TTL+slack))
+			fmt.Fprintf(&b, ", expires between %v and %v", op.Call.add(op.TTL-slack), op.Return.add(op.TTL+slack))
 		}
 	}
 

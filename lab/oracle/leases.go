@@ -57,7 +57,7 @@ func (v *Verdict) judge(ops []*Op, slack time.Duration) {
 	}
 	for _, op := range ops {
 		if op.Return < op.Call || op.Outcome != Unknown && op.Return == Never {
-			wrong(op, fmt.Sprintf("this is no history: %v", op))
+			wrong(op, fmt.Sprintf("invalid timestamps: %v", op))
 			return
 		}
 	}
@@ -81,12 +81,12 @@ func (op *Op) String() string {
 
 	switch {
 	case op.Outcome == Yes:
-		return text + "told yes at " + op.Return.String()
+		return text + "succeeded at " + op.Return.String()
 	case op.Outcome == No:
-		return text + "told no at " + op.Return.String()
+		return text + "rejected at " + op.Return.String()
 	case op.Return == Never:
-		return text + "not told, may still run"
+		return text + "no reply, may still run"
 	}
 
-	return text + "not told, may have run until " + op.Return.String()
+	return text + "no reply, may have run until " + op.Return.String()
 }

@@ -41,7 +41,7 @@ var invalidHistories = []struct {
 	{
 		name: "two holders",
 		ops:  []Op{acquired("a", 0, 1), acquired("b", 2, 3)},
-		want: []finding{{"L", ms(3), "b (owner b.1) acquires L at 0.002000 s, TTL 100ms, told yes at 0.003000 s"}},
+		want: []finding{{"L", ms(3), "b (owner b.1) acquires L at 0.002000 s, TTL 100ms, succeeded at 0.003000 s"}},
 	},
 	{
 		name: "two holders after a wait",
@@ -51,7 +51,7 @@ var invalidHistories = []struct {
 	{
 		name: "acquired before expiry",
 		ops:  []Op{acquired("a", 0, 1), acquired("b", 90, 98.9)},
-		want: []finding{{"L", ms(98.9), "ends between 0.099000 s and 0.102000 s"}},
+		want: []finding{{"L", ms(98.9), "expires between 0.099000 s and 0.102000 s"}},
 	},
 	{
 		name: "acquired despite a renewal",
@@ -72,7 +72,7 @@ var invalidHistories = []struct {
 		name:        "renewed after expiry",
 		outlivesTTL: true,
 		ops:         []Op{acquired("a", 0, 1), renewed("a", 102.1, 103)},
-		want:        []finding{{"L", ms(103), "a (owner a.1) renews L at 0.102100 s, TTL 100ms, told yes"}},
+		want:        []finding{{"L", ms(103), "a (owner a.1) renews L at 0.102100 s, TTL 100ms, succeeded"}},
 	},
 	{
 		name:        "renewed after the renewal expired",
@@ -125,29 +125,29 @@ var invalidHistories = []struct {
 	{
 		name: "rejected after release",
 		ops:  []Op{acquired("a", 0, 1), released("a", 2, 3), rejected("b", 4, 5)},
-		want: []finding{{"L", ms(5), "told no"}},
+		want: []finding{{"L", ms(5), "rejected"}},
 	},
 	{
 		name: "rejected while free",
 		ops:  []Op{rejected("b", 4, 5)},
-		want: []finding{{"L", ms(5), "b (owner b.1) acquires L at 0.004000 s, TTL 100ms, told no"}},
+		want: []finding{{"L", ms(5), "b (owner b.1) acquires L at 0.004000 s, TTL 100ms, rejected"}},
 	},
 	{
 		name: "holder is rejected",
 		ops:  []Op{acquired("a", 0, 1), rejected("a", 4, 5)},
-		want: []finding{{"L", ms(5), "told no"}},
+		want: []finding{{"L", ms(5), "rejected"}},
 	},
 	{
 		name:        "rejected after expiry",
 		outlivesTTL: true,
 		ops:         []Op{acquired("a", 0, 1), rejected("b", 102.1, 103)},
-		want:        []finding{{"L", ms(103), "told no"}},
+		want:        []finding{{"L", ms(103), "rejected"}},
 	},
 	{
 		name:        "rejected after a slow grant expired",
 		outlivesTTL: true,
 		ops:         []Op{acquired("a", 0, 300), rejected("b", 401.1, 402)},
-		want:        []finding{{"L", ms(402), "told no"}},
+		want:        []finding{{"L", ms(402), "rejected"}},
 	},
 	{
 		name: "renewal rejected before expiry",
@@ -162,7 +162,7 @@ var invalidHistories = []struct {
 	{
 		name: "in-flight acquire does not explain two holders",
 		ops:  []Op{inFlight("u", Acquire, 0), acquired("a", 1, 2), acquired("b", 3, 4)},
-		want: []finding{{"L", ms(4), "not told, may still run"}},
+		want: []finding{{"L", ms(4), "no reply, may still run"}},
 	},
 	{
 		name: "unknown acquire would have to run twice",
@@ -215,7 +215,7 @@ var invalidHistories = []struct {
 		want: []finding{{"L", ms(7), ""}, {"M", ms(5), ""}},
 	},
 	{name: "unsorted input", ops: []Op{renewed("b", 2, 3), acquired("a", 0, 1)}, want: []finding{{"L", ms(3), ""}}},
-	{name: "response before the request", ops: []Op{acquired("a", 2, 1)}, want: []finding{{"L", ms(1), "no history"}}},
+	{name: "response before the request", ops: []Op{acquired("a", 2, 1)}, want: []finding{{"L", ms(1), "invalid timestamps"}}},
 }
 
 func TestLeasesRejectsInvalidHistories(t *testing.T) {

@@ -16,16 +16,16 @@ func Liveness(waits []Wait, healed Time, within time.Duration, end Time) (found 
 			continue
 		}
 
-		fate := "it still waits at the end"
+		fate := "still waiting at the end"
 		if w.To <= end {
-			fate = "it was over at " + w.To.String()
+			fate = "gave up at " + w.To.String()
 			if w.Served {
-				fate = "it was served at " + w.To.String()
+				fate = "served at " + w.To.String()
 			}
 		}
 
 		found = append(found, Violation{Oracle: "O5", Lock: w.Lock, At: latest, Text: fmt.Sprintf(
-			"%s call %d waits for %s from %v on, all is well from %v on, and it should be over at %v: %s, %s too late",
+			"%s call %d started waiting for %s at %v; faults ended at %v, so it should have returned by %v: %s, %s too late",
 			w.Who, w.Call, w.Lock, w.From, healed, latest, fate, latest.until(over))})
 	}
 

@@ -40,13 +40,13 @@ func TestLivenessDetectsBlockedWaiters(t *testing.T) {
 			name:   "gave up too late",
 			waits:  []Wait{gaveUp},
 			healed: ms(100),
-			want:   []finding{{"L", ms(150), "was over at 0.160000 s, 10ms too late"}},
+			want:   []finding{{"L", ms(150), "gave up at 0.160000 s, 10ms too late"}},
 		},
 		{
 			name:   "never served",
 			waits:  []Wait{blocked(0)},
 			healed: ms(100),
-			want:   []finding{{"L", ms(150), "still waits at the end, 850ms too late"}},
+			want:   []finding{{"L", ms(150), "still waiting at the end, 850ms too late"}},
 		},
 		{
 			name:   "starts after healing, never served",
@@ -64,7 +64,7 @@ func TestLivenessDetectsBlockedWaiters(t *testing.T) {
 			name:   "served after the history ends",
 			waits:  []Wait{waited("a", 300, 2000)},
 			healed: ms(100),
-			want:   []finding{{"L", ms(350), "still waits at the end"}},
+			want:   []finding{{"L", ms(350), "still waiting at the end"}},
 		},
 		{name: "no faults", waits: []Wait{waited("a", 10, 61)}, want: []finding{{"L", ms(60), ""}}},
 		{

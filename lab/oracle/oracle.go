@@ -29,8 +29,8 @@ type Hold struct {
 	Slots int // how many may hold the lock beside each other, by this call; 0 for a mutex
 	Slot  int
 	From  Time // the process learned of it
-	To    Time // belief ended: the deadline, the release, or the news of the loss, whichever was first
-	// Proofs justify belief in the hold: its grant, then its renewals, in the order in which the
+	To    Time // the lease ended: the deadline, the release, or the news of the loss, whichever was first
+	// Proofs confirm the hold: its grant, then its renewals, in the order in which the
 	// process learned of them.
 	Proofs []Proof
 	// Early is when the process was told that it had lost the lock, if that was before To; else
@@ -53,7 +53,7 @@ type Exec struct {
 	Ran     []int // its positions among all writes that the server has run under the lock
 }
 
-// A Proof is an answer of the server that justifies belief. The harness works it out, not the
+// A Proof is a server reply that confirms a lease. The harness works it out, not the
 // product.
 type Proof struct {
 	Learned Time // the answer was there

@@ -55,8 +55,8 @@ func Order(places []Place, most int) (found []Violation) {
 
 func (p *Place) overtaken(passed, most int, first, last *Place) Violation {
 	return Violation{Oracle: "O6", Lock: p.Lock, At: last.Granted, Text: fmt.Sprintf(
-		"%s (owner %s) stands in the line of %s since %v, there from %v to %v, and %d that came later were served before it, at most %d may be; "+
-			"the first of them is %s (owner %s), since %v, at %v",
+		"%s (owner %s) waited for %s since %v, was queued from %v to %v, and was overtaken by %d later waiters (limit %d); "+
+			"the first was %s (owner %s), waiting since %v and served at %v",
 		p.Who, p.Owner, p.Lock, p.Since, p.Joined, min(p.Gone, p.Granted), passed, most,
 		first.Who, first.Owner, first.Since, first.Granted)}
 }

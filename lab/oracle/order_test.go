@@ -31,18 +31,18 @@ func TestOrderDetectsOvertaking(t *testing.T) {
 		{
 			name:   "overtaken once",
 			places: []Place{queued("a", 1, 20), queued("b", 2, 10)},
-			want:   []finding{{"L", ms(10), "a (owner a.1) stands in the line of L since 0.001000 s"}},
+			want:   []finding{{"L", ms(10), "a (owner a.1) waited for L since 0.001000 s"}},
 		},
 		{
 			name:   "overtaken and never served",
 			places: []Place{unserved, queued("b", 2, 10)},
-			want:   []finding{{"L", ms(10), "b (owner b.1), since 0.002000 s"}},
+			want:   []finding{{"L", ms(10), "b (owner b.1), waiting since 0.002000 s"}},
 		},
 		{
 			name:         "over the limit",
 			places:       []Place{unserved, queued("b", 2, 10), queued("c", 3, 11), queued("d", 4, 12)},
 			maxOvertakes: 2,
-			want:         []finding{{"L", ms(12), "3 that came later were served before it, at most 2"}},
+			want:         []finding{{"L", ms(12), "overtaken by 3 later waiters (limit 2)"}},
 		},
 		{
 			name:   "two waiters overtaken",

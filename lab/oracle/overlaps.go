@@ -10,7 +10,7 @@ import (
 // Overlaps is O1: while a process believes in the hold of a mutex, no other hold of that lock is
 // believed in. Sharers have different slots, and are no more than the largest of their numbers allows.
 //
-// Holds that only touch do not overlap, nor does a hold whose belief had ended before its process
+// Holds that only touch do not overlap, nor does a hold whose lease had ended before its process
 // learned of it. A hold without length counts if it lies inside another one: a fake clock stands
 // still while much happens.
 func Overlaps(holds []Hold) (found []Violation) {
@@ -66,9 +66,9 @@ func (c conflict) violation(oracle string) Violation {
 	h := c.entered
 	v := Violation{Oracle: oracle, Lock: h.Lock, At: h.From}
 	if c.isFull {
-		v.Text = fmt.Sprintf("%s has no room for %v, beside %v", h.Lock, h, c.beside)
+		v.Text = fmt.Sprintf("slot limit of %s exceeded by %v; other holders: %v", h.Lock, h, c.beside)
 	} else {
-		v.Text = fmt.Sprintf("two have %s: %v, while %v; both for %s", h.Lock, h, c.beside[0], h.From.until(min(h.To, c.beside[0].To)))
+		v.Text = fmt.Sprintf("mutual exclusion violated on %s: %v overlaps %v; duration: %s", h.Lock, h, c.beside[0], h.From.until(min(h.To, c.beside[0].To)))
 	}
 
 	return v

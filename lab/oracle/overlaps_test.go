@@ -24,22 +24,22 @@ func TestOverlapsDetectsConcurrentHolders(t *testing.T) {
 		{
 			name:  "partial overlap",
 			holds: []Hold{newHold("L", "a", 0, 10), newHold("L", "b", 9, 20)},
-			want:  []finding{{"L", ms(9), "both for 1ms"}},
+			want:  []finding{{"L", ms(9), "duration: 1ms"}},
 		},
 		{
 			name:  "by a nanosecond",
 			holds: []Hold{newHold("L", "a", 0, 10), newHold("L", "b", 9.999999, 20)},
-			want:  []finding{{"L", ms(9.999999), "both for 1ns"}},
+			want:  []finding{{"L", ms(9.999999), "duration: 1ns"}},
 		},
 		{
 			name:  "nested",
 			holds: []Hold{newHold("L", "a", 0, 10), newHold("L", "b", 2, 3)},
-			want:  []finding{{"L", ms(2), "both for 1ms"}},
+			want:  []finding{{"L", ms(2), "duration: 1ms"}},
 		},
 		{
 			name:  "identical times",
 			holds: []Hold{newHold("L", "a", 0, 10), newHold("L", "b", 0, 10)},
-			want:  []finding{{"L", 0, "both for 10ms"}},
+			want:  []finding{{"L", 0, "duration: 10ms"}},
 		},
 		{
 			name:  "unsorted input",
@@ -54,12 +54,12 @@ func TestOverlapsDetectsConcurrentHolders(t *testing.T) {
 		{
 			name:  "long hold spans two others",
 			holds: []Hold{newHold("L", "a", 0, 30), newHold("L", "b", 5, 6), newHold("L", "c", 20, 21)},
-			want:  []finding{{"L", ms(5), ""}, {"L", ms(20), "while a"}},
+			want:  []finding{{"L", ms(5), ""}, {"L", ms(20), "overlaps a"}},
 		},
 		{
 			name:  "second of two adjacent holds",
 			holds: []Hold{newHold("L", "a", 0, 10), newHold("L", "b", 10, 30), newHold("L", "c", 20, 25)},
-			want:  []finding{{"L", ms(20), "while b"}},
+			want:  []finding{{"L", ms(20), "overlaps b"}},
 		},
 		{
 			name: "on two locks",
@@ -71,13 +71,13 @@ func TestOverlapsDetectsConcurrentHolders(t *testing.T) {
 		{
 			name:  "one endless hold",
 			holds: []Hold{endless, newHold("L", "b", 9, 20)},
-			want:  []finding{{"L", ms(9), "both for 11ms"}},
+			want:  []finding{{"L", ms(9), "duration: 11ms"}},
 		},
-		{name: "two endless holds", holds: []Hold{endless, endless}, want: []finding{{"L", 0, "both for without end"}}},
+		{name: "two endless holds", holds: []Hold{endless, endless}, want: []finding{{"L", 0, "duration: unbounded"}}},
 		{
 			name:  "nested zero-length hold",
 			holds: []Hold{newHold("L", "a", 0, 10), newHold("L", "b", 5, 5)},
-			want:  []finding{{"L", ms(5), "both for 0s"}},
+			want:  []finding{{"L", ms(5), "duration: 0s"}},
 		},
 		{name: "valid: empty"},
 		{name: "valid: single hold", holds: []Hold{endless}},

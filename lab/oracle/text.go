@@ -27,7 +27,7 @@ func (t Time) add(d time.Duration) Time {
 // until says how long it is from one time to another.
 func (t Time) until(other Time) string {
 	if other == Never {
-		return "without end"
+		return "unbounded"
 	}
 
 	return time.Duration(other - t).String()

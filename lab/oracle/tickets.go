@@ -18,15 +18,15 @@ func Tickets(tickets []Ticket, holds []Hold) (found []Violation) {
 			h := &t.Adopted[j]
 			wrong := func(text string) {
 				found = append(found, Violation{Oracle: "O9", Lock: h.Lock, At: h.From, Text: fmt.Sprintf(
-					"%v has adopted %s from %v, %s", h, h.Lock, &t.Passed, text)})
+					"%v adopted %s from %v, %s", h, h.Lock, &t.Passed, text)})
 			}
 			switch {
 			case j > 0:
-				wrong(fmt.Sprintf("and so has %v", &t.Adopted[0]))
+				wrong(fmt.Sprintf("but the ticket was already adopted by %v", &t.Adopted[0]))
 			case h.Slot != t.Passed.Slot || h.Slots != t.Passed.Slots:
-				wrong("with another slot")
+				wrong("but got a different slot")
 			case h.Fence <= t.Passed.Fence:
-				wrong("without a larger fence")
+				wrong("but the fencing token did not increase")
 			}
 
 			if j == 0 && h.To >= h.From { // the adoption proves that the ticket has lived until then

@@ -20,7 +20,7 @@ func Updates(writes []Write, final map[string]int64) (found []Violation) {
 		}
 
 		if w.Base != value {
-			wrong(w.Resource, "lost update: commit %d, of %v, is computed from %d when %s was %d%s",
+			wrong(w.Resource, "lost update: commit %d by %v was computed from %d when %s was %d%s",
 				i+1, w, w.Base, w.Resource, value, by(last[w.Resource]))
 		}
 
@@ -30,7 +30,7 @@ func Updates(writes []Write, final map[string]int64) (found []Violation) {
 		}
 
 		if top := claim[w.Resource]; top != nil && w.Epoch < top.Epoch {
-			wrong(w.Resource, "a write of an old claim: commit %d, of %v, sets %s to %d after %v did",
+			wrong(w.Resource, "write with a stale claim: commit %d by %v set %s to %d after a write by %v",
 				i+1, w, w.Resource, w.Value, top)
 			continue // the top stays, so that every write of the late claim is a violation
 		}
@@ -40,13 +40,13 @@ func Updates(writes []Write, final map[string]int64) (found []Violation) {
 
 	for resource, w := range last {
 		if final[resource] != w.Value {
-			wrong(resource, "%s is %d at the end, and the last commit, of %v, has set it to %d", resource, final[resource], w, w.Value)
+			wrong(resource, "%s is %d at the end, but the last commit, by %v, set it to %d", resource, final[resource], w, w.Value)
 		}
 	}
 
 	for resource, value := range final {
 		if last[resource] == nil && value != 0 {
-			wrong(resource, "%s is %d at the end, and nobody has written to it", resource, value)
+			wrong(resource, "%s is %d at the end, but was never written", resource, value)
 		}
 	}
 
@@ -60,7 +60,7 @@ func (w *Write) String() string {
 
 func by(w *Write) string {
 	if w == nil {
-		return ", as it began"
+		return ", its initial value"
 	}
 
 	return fmt.Sprintf(", set by %v", w)

@@ -32,19 +32,19 @@ func TestUpdatesDetectsLostAndStaleWrites(t *testing.T) {
 			name:   "lost update with interleaved resources",
 			writes: []Write{wrote("r", "a", 1, 0, 1), wrote("s", "b", 1, 0, 1), wrote("r", "c", 2, 0, 7)},
 			final:  final(7, 1),
-			want:   []finding{{"r", 0, "commit 3, of c"}},
+			want:   []finding{{"r", 0, "commit 3 by c"}},
 		},
 		{
 			name:   "base value never existed",
 			writes: []Write{wrote("r", "a", 1, 5, 6)},
 			final:  final(6),
-			want:   []finding{{"r", 0, "was 0, as it began"}},
+			want:   []finding{{"r", 0, "was 0, its initial value"}},
 		},
 		{
 			name:   "stale claim",
 			writes: []Write{wrote("r", "b", 2, 0, 1), wrote("r", "a", 1, 1, 2)},
 			final:  final(2),
-			want:   []finding{{"r", 0, "of an old claim"}},
+			want:   []finding{{"r", 0, "with a stale claim"}},
 		},
 		{
 			name:   "two stale claims",
@@ -56,7 +56,7 @@ func TestUpdatesDetectsLostAndStaleWrites(t *testing.T) {
 			name:   "stale claim after an unclaimed write",
 			writes: []Write{wrote("r", "b", 2, 0, 1), wrote("r", "c", 0, 1, 2), wrote("r", "a", 1, 2, 3)},
 			final:  final(3),
-			want:   []finding{{"r", 0, "of an old claim"}},
+			want:   []finding{{"r", 0, "with a stale claim"}},
 		},
 		{
 			name:   "wrong final value",
@@ -70,7 +70,7 @@ func TestUpdatesDetectsLostAndStaleWrites(t *testing.T) {
 			final:  final(),
 			want:   []finding{{"r", 0, "r is 0 at the end"}},
 		},
-		{name: "final value was never written", final: final(0, 4), want: []finding{{"s", 0, "nobody has written"}}},
+		{name: "final value was never written", final: final(0, 4), want: []finding{{"s", 0, "was never written"}}},
 		{
 			name:   "duplicate commit",
 			writes: []Write{wrote("r", "a", 1, 0, 1), wrote("r", "a", 1, 0, 1)},

@@ -109,7 +109,7 @@ func (k *worker) step(c *call, h *hold) bool {
 		sim.reportViolationLocked(c.p.name, c.lock, fmt.Sprintf("works in the slot %d, which the server has not given to %s", h.Slot, h.Owner))
 	}
 
-	if now >= h.owner.carried(now) { // the last instant itself is too late, because the fake clock is exact
+	if now >= h.owner.confirmedUntil(now) { // the last instant itself is too late, because the fake clock is exact
 		sim.history.violations = append(sim.history.violations, oracle.Violation{
 			Oracle: "O8", Lock: c.lock, At: now, Text: c.p.name + " was told that its lease is valid, although it has ended",
 		})

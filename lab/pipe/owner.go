@@ -114,9 +114,9 @@ func (o *owner) granted(now, until oracle.Time) {
 	o.proofs = append(o.proofs, oracle.Proof{Learned: now, Until: until})
 }
 
-// carried returns the end of the proofs that the process knew at a time. At that instant, the lease has
+// confirmedUntil returns the end of the proofs that the process knew at a time. At that instant, the lease has
 // already ended.
-func (o *owner) carried(at oracle.Time) (until oracle.Time) {
+func (o *owner) confirmedUntil(at oracle.Time) (until oracle.Time) {
 	for _, p := range o.proofs {
 		// A proof that ended before the process used the lock proves nothing.
 		if p.Learned <= at && p.Until > o.believed && (until == 0 || p.Learned < until) {

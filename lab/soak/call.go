@@ -136,7 +136,7 @@ func (c *call) do(ctx *wait, lock *lockkeeper.Lock) bool {
 
 	at, kind := monotonic(), kindOf(err)
 	if kind == unknown && !errors.Is(err, errWork) || kind == kindContext || kind == kindHeld {
-		c.reportViolation("Do returned after its body: %v", err)
+		c.reportViolation("Do returned an unexpected result after its callback: %v", err)
 	}
 
 	c.note(event{At: at, What: released, Text: string(kind), Kind: byDo})
@@ -158,12 +158,12 @@ func (c *call) failed(ctx *wait, err error) bool {
 		c.reportViolation("%s returned nil without a lease", c.how)
 	case errors.Is(err, lockkeeper.ErrClosed):
 	case kindOf(err) == unknown || kindOf(err) == kindLost:
-		c.reportViolation("%s returned an error of no known kind: %v", c.how, err)
+		c.reportViolation("%s returned an unclassified error: %v", c.how, err)
 	case e.Error != "": // an oracle judges whether the refusal was right
 	case !ctx.over() && c.how != byTry:
-		c.reportViolation("%s gave up while its context was alive: %v", c.how, err)
+		c.reportViolation("%s gave up before its context was canceled: %v", c.how, err)
 	case !ctx.over() && matchesContext:
-		c.reportViolation("%s returned a context's error while its context was alive: %v", c.how, err)
+		c.reportViolation("%s returned a context error before its context was canceled: %v", c.how, err)
 	case ctx.Err() != nil && c.how != byTry && !errors.Is(err, ctx.Err()):
 		c.reportViolation("%s returned an error that does not match its context's (%v): %v", c.how, ctx.Err(), err)
 	}
@@ -178,7 +178,7 @@ func (c *call) stillOpen(err error) bool {
 	}
 
 	if !c.w.closing.Load() {
-		c.reportViolation("%s returned ErrClosed although nobody has closed the client: %v", c.how, err)
+		c.reportViolation("%s returned ErrClosed although the client was open: %v", c.how, err)
 	}
 
 	return false
@@ -212,12 +212,12 @@ func (c *call) release(lease *lockkeeper.Lease) bool {
 	}
 
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		c.reportViolation("Release returned a context's error, but not its own context's (%v): %v", ctx.Err(), err)
+		c.reportViolation("Release returned a context error, but not its own context's (%v): %v", ctx.Err(), err)
 	}
 
 	if c.rng.Float64() < 0.1 {
 		if again := lease.Release(ctx); again != nil && kindOf(again) != kindLost {
-			c.reportViolation("the second Release: %v", again)
+			c.reportViolation("second Release: %v", again)
 		}
 	}
 

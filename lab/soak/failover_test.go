@@ -59,7 +59,7 @@ func TestLostWritesExplainOverlap(t *testing.T) {
 
 			found := s.history().judge()
 
-			i := slices.IndexFunc(found, reportedBy("O1 no two holders"))
+			i := slices.IndexFunc(found, reportedBy("O1 mutual exclusion"))
 			require.GreaterOrEqual(t, i, 0, "the overlap must be reported", found)
 			assert.Equal(t, found[i].announced, tt.wantAnnounced)
 		})

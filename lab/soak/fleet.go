@@ -109,7 +109,7 @@ func (f *fleet) kill(s *slot) {
 	p, wrong := s.Worker, ""
 	select {
 	case <-p.Exited():
-		wrong = fmt.Sprintf("had ended by itself: %v", p.Err())
+		wrong = fmt.Sprintf("exited unexpectedly: %v", p.Err())
 	default:
 	}
 
@@ -128,7 +128,7 @@ func (f *fleet) end(s *slot) {
 	p.End()
 	wrong := ""
 	if !p.AwaitExit(endWithin) {
-		wrong = fmt.Sprintf("did not end within %s, its stacks are in %s", endWithin, p.Log)
+		wrong = fmt.Sprintf("did not exit within %s; its stack traces are in %s", endWithin, p.Log)
 		p.Quit()
 		if !p.AwaitExit(time.Second) {
 			p.Kill()
@@ -136,7 +136,7 @@ func (f *fleet) end(s *slot) {
 	}
 
 	if p.Err() != nil && wrong == "" {
-		wrong = fmt.Sprintf("ended with %v", p.Err())
+		wrong = fmt.Sprintf("failed with %v", p.Err())
 	}
 
 	f.bury(p, wrong)

@@ -53,7 +53,7 @@ type attempt struct {
 	slotOfAll event // zero unless the call is the semaphore of an All
 }
 
-// A span is the time in which a process surely believed that it held a lock. The belief may have
+// A span is the time in which a process surely believed that it held a lock. The lease may have
 // lasted longer.
 type span struct {
 	*attempt

@@ -15,7 +15,7 @@ const lookEvery = 8 * time.Millisecond
 const stepEvery = 4
 
 // hold does some work under a lease, and writes down how long the process believed in it. That
-// time must never be longer than the belief was, even if this process is stopped at any point. So
+// time must never be longer than the lease was valid, even if this process is stopped at any point. So
 // hold reads the clock before it asks the lease, rounds a deadline down by the time that reading
 // it took, and writes the end before it releases the lease.
 func (c *call) hold(ctx context.Context, lease *lockkeeper.Lease) {
@@ -90,7 +90,7 @@ func (c *call) checkDeadline(lease *lockkeeper.Lease, at int64) {
 		}
 	}
 
-	c.reportViolation("the lease is believed %s after its deadline", time.Duration(at-monotonicAt(lease.Deadline())))
+	c.reportViolation("lease was still reported as valid %s after its deadline", time.Duration(at-monotonicAt(lease.Deadline())))
 }
 
 func (c *call) noteLoss(err error) {

@@ -84,7 +84,7 @@ func (w *worker) callAll(ctx context.Context, rng *rand.Rand) bool {
 
 	holds.Wait()
 	if slices.ContainsFunc(calls, func(c *call) bool { return c.lost }) && whole.Err() == nil {
-		calls[0].reportViolation("the lease of All outlives one of its parts")
+		calls[0].reportViolation("All lease outlived one of its parts")
 	}
 
 	_ = whole.Release(ctx) // the error does not say which of the locks it is about
@@ -106,7 +106,7 @@ func (c *call) reenter(ctx context.Context, outer *lockkeeper.Lease) *lockkeeper
 				defer inside.Add(-1)
 
 				if inside.Add(1) > 1 && !outer.IsReader() && outer.Err() == nil {
-					c.reportViolation("two reentrant calls have a turn at the same time")
+					c.reportViolation("two reentrant calls held the lock concurrently")
 				}
 
 				time.Sleep(200 * time.Microsecond)
@@ -119,7 +119,7 @@ func (c *call) reenter(ctx context.Context, outer *lockkeeper.Lease) *lockkeeper
 	inner, err := lock.Try(ctx)
 	if err != nil {
 		if ctx.Err() == nil && kindOf(err) != kindClosed {
-			c.reportViolation("a reentrant call under a valid lease: %v", err)
+			c.reportViolation("reentrant call failed under a valid lease: %v", err)
 		}
 
 		return outer

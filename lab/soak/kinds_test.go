@@ -39,27 +39,27 @@ func TestOraclesCheckSemaphoresTicketsAndExec(t *testing.T) {
 	}{
 		{
 			name:     "two holders in one slot",
-			oracle:   "O1 no two holders",
+			oracle:   "O1 mutual exclusion",
 			scenario: semaphoreScenario().hold("w4", 1, 200, 210, 120).inSlot(0),
 		},
 		{
 			name:     "exclusive holder alongside a shared one",
-			oracle:   "O1 no two holders",
+			oracle:   "O1 mutual exclusion",
 			scenario: semaphoreScenario().hold("w4", 1, 200, 210, 120),
 		},
 		{
 			name:     "slot's token decreases",
-			oracle:   "O3 fences grow",
+			oracle:   "O3 fencing tokens increase",
 			scenario: semaphoreScenario().hold("w4", 1, 200, 210, 105).inSlot(1),
 		},
 		{
 			name:     "hold between Pass and Adopt",
-			oracle:   "O9 a ticket works once",
+			oracle:   "O9 tickets are single-use",
 			scenario: semaphoreScenario().hold("w4", 1, 50, 60, 105).inSlot(1),
 		},
 		{
 			name:   "ticket adopted twice",
-			oracle: "O9 a ticket works once",
+			oracle: "O9 tickets are single-use",
 			scenario: semaphoreScenario().
 				hold("w4", 1, 200, 210, 120).
 				inSlot(1).
@@ -67,12 +67,12 @@ func TestOraclesCheckSemaphoresTicketsAndExec(t *testing.T) {
 		},
 		{
 			name:     "stale write",
-			oracle:   "O10 Exec needs its lock",
+			oracle:   "O10 Exec requires the lock",
 			scenario: semaphoreScenario().emit(9000, "w2", 1, event{What: ran, N: 2}),
 		},
 		{
 			name:     "duplicate write",
-			oracle:   "O10 Exec needs its lock",
+			oracle:   "O10 Exec requires the lock",
 			scenario: semaphoreScenario().emit(9000, "w3", 1, event{What: ran, N: 2}),
 		},
 	} {

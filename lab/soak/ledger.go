@@ -178,6 +178,6 @@ func (c *call) refusedByDatabase(ctx context.Context, err error) {
 	case errors.As(err, &e) && e.Code()&0xff == sqlite3.SQLITE_BUSY:
 		c.note(event{What: dbBusy})
 	default:
-		c.reportViolation("the database: %v", err)
+		c.reportViolation("database: %v", err)
 	}
 }

@@ -89,7 +89,7 @@ func stranded(h *history) (found []violation) {
 			}
 
 			found = append(found, violation{name: i.name, at: i.to, text: fmt.Sprintf(
-				"%s call %d waits for %s, which nobody has from %s on for %s: at most %s are allowed",
+				"%s call %d waited for %s, which was free from %s for %s (limit %s)",
 				i.call.who, i.call.id, i.name, h.clock(i.from), time.Duration(i.length()), time.Duration(allowed))})
 		}
 	}
@@ -175,7 +175,7 @@ func overtaken(h *history) (found []violation) {
 	for _, w := range h.queueings() {
 		if w.overtaken > h.Overtakes && !h.isStalled(w.call.who, w.from, w.to) {
 			found = append(found, violation{name: w.call.name, at: w.to, text: fmt.Sprintf(
-				"%s call %d waits for %s from %s to %s, and is overtaken by %d later calls: at most %d are allowed",
+				"%s call %d waited for %s from %s to %s, and was overtaken by %d later calls (limit %d)",
 				w.call.who, w.call.id, w.call.name, h.clock(w.from), h.clock(w.to), w.overtaken, h.Overtakes)})
 		}
 	}
@@ -197,7 +197,7 @@ func lateReturns(h *history) (found []violation) {
 
 		if allowed := int64(lateReturn) + h.stalled(ended, call.to); call.late > allowed {
 			found = append(found, violation{name: call.name, at: call.to, text: fmt.Sprintf(
-				"%s call %d returns %s after its context has ended: at most %s are allowed",
+				"%s call %d returned %s after its context was canceled (limit %s)",
 				call.who, call.id, time.Duration(call.late), time.Duration(allowed))})
 		}
 	}

@@ -29,7 +29,7 @@ func TestBusyHostExcusesTimingButNotSafety(t *testing.T) {
 			sum.add(h, len(found))
 			sum.print(&out)
 
-			assert.True(t, slices.ContainsFunc(found, reportedBy("O1 no two holders")), "safety violation", found)
+			assert.True(t, slices.ContainsFunc(found, reportedBy("O1 mutual exclusion")), "safety violation", found)
 			reportsTiming := slices.ContainsFunc(found, reportedBy("clients recover under load"))
 			assert.Equal(t, reportsTiming, !tt.wantBusy, "timing violation", found)
 			assert.Equal(t, strings.Contains(out.String(), "too busy in 1 of 1"), tt.wantBusy, out.String())

@@ -118,7 +118,7 @@ func slowRecoveries(h *history) (found []violation) {
 		hasStalls := h.stalled(q.At, q.Until) > 0 // then it is enough that the load generator has not stayed down
 		for adapter, sum := range h.sumTallies(from, to) {
 			if 10*sum.Working < sum.Calls || !hasStalls && (10*sum.Working < 9*sum.Calls || sum.FailedCommands > 0) {
-				found = append(found, violation{at: from, text: fmt.Sprintf("%s after the last fault, %d of %d calls of the load generator on %s worked, and %d commands of its application failed",
+				found = append(found, violation{at: from, text: fmt.Sprintf("%s after the last fault, %d of %d calls by the %s load generator succeeded, and %d application commands failed",
 					generatorRecovery, sum.Working, sum.Calls, adapter, sum.FailedCommands)})
 			}
 		}
@@ -138,7 +138,7 @@ func (h *history) mostConnections() int {
 func connectionStorms(h *history) (found []violation) {
 	for adapter, sum := range h.sumTallies(0, math.MaxInt64) {
 		if sum.Connections > h.mostConnections() {
-			found = append(found, violation{at: h.zero, text: fmt.Sprintf("the load generator on %s has had %d connections, and may have %d", adapter, sum.Connections, h.mostConnections())})
+			found = append(found, violation{at: h.zero, text: fmt.Sprintf("the %s load generator had %d connections (limit %d)", adapter, sum.Connections, h.mostConnections())})
 		}
 	}
 

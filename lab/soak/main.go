@@ -201,7 +201,7 @@ func (o options) runRound(ctx context.Context, w io.Writer, r *round, dir string
 	if r.Scenes {
 		fmt.Fprintf(w, "round %d: scenes\n", number)
 	} else {
-		fmt.Fprintf(w, "round %d: %s%s\n", number, r.Lasts, map[bool]string{true: ", and Redis loses its memory"}[r.Lossy])
+		fmt.Fprintf(w, "round %d: %s%s\n", number, r.Lasts, map[bool]string{true: ", with Redis data loss"}[r.Lossy])
 	}
 
 	if err := r.run(ctx); err != nil {
@@ -324,7 +324,7 @@ func judgeRound(ctx context.Context, w io.Writer, dir string, sum *summary) (int
 	}
 
 	for _, v := range found {
-		fmt.Fprintf(w, "\nVIOLATION (%s, seed %d, %s): %s\nbefore that:\n%s\n\n", v.oracle, h.Seed, dir, v.text, h.lastWords(v.name, v.at, 40))
+		fmt.Fprintf(w, "\nVIOLATION (%s, seed %d, %s): %s\npreceding events:\n%s\n\n", v.oracle, h.Seed, dir, v.text, h.lastWords(v.name, v.at, 40))
 	}
 
 	return len(found), nil

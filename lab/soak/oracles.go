@@ -41,27 +41,27 @@ const (
 )
 
 var invariants = []invariant{
-	{"O1 no two holders", true, withoutPause, overlaps},
-	{"O2 no lost update", false, never, lostUpdates},
-	{"O3 fences grow", true, withoutPause, fences},
-	{"O4 leases in an order", true, always, leases},
-	{"O7 no loss before its time", true, always, earlyLosses},
-	{"O7 no refusal for nothing", false, never, spuriousRejections},
-	{"O9 a ticket works once", true, always, tickets},
-	{"O10 Exec needs its lock", true, always, staleExecs},
-	{"nobody is stranded", false, never, stranded},
-	{"nobody is overtaken for ever", false, never, overtaken},
-	{"a cancelled wait returns", false, never, lateReturns},
+	{"O1 mutual exclusion", true, withoutPause, overlaps},
+	{"O2 no lost updates", false, never, lostUpdates},
+	{"O3 fencing tokens increase", true, withoutPause, fences},
+	{"O4 replies are linearizable", true, always, leases},
+	{"O7 no premature lease loss", true, always, earlyLosses},
+	{"O7 no spurious rejections", false, never, spuriousRejections},
+	{"O9 tickets are single-use", true, always, tickets},
+	{"O10 Exec requires the lock", true, always, staleExecs},
+	{"no stranded waiters", false, never, stranded},
+	{"no starvation", false, never, overtaken},
+	{"canceled waits return promptly", false, never, lateReturns},
 	{"clients recover under load", false, never, slowRecoveries},
 	{"no connection storms", false, never, connectionStorms},
-	{"a good end", false, never, ends},
-	{"nothing odd", false, never, unexpectedResults},
+	{"clean shutdown", false, never, ends},
+	{"no unexpected results", false, never, unexpectedResults},
 }
 
 // proofInvariants need the requests of the workers, which a round of scenes does not write down.
 var proofInvariants = []invariant{
-	{"O8 no step without belief", true, never, discipline},
-	{"O8 no deadline without a proof", true, never, deadlines},
+	{"O8 work requires a valid lease", true, never, discipline},
+	{"O8 deadlines are confirmed", true, never, deadlines},
 }
 
 // hasLost reports whether a failover had lost writes to a lock that still mattered at a time: a
@@ -159,7 +159,7 @@ func deadlines(h *history) (found []violation) {
 
 				if over := h.since(d.until) - proven; over > 0 {
 					found = append(found, violation{name: name, at: d.at, text: fmt.Sprintf(
-						"%s call %d has %s, and may believe so until %s, which is %s longer than any answer has proven",
+						"%s call %d held %s with a deadline of %s, which is %s after the confirmed expiry",
 						s.who, s.id, name, h.clock(d.until), time.Duration(over))})
 				}
 			}
@@ -204,13 +204,13 @@ func ends(h *history) (found []violation) {
 		case e.What == answered && e.Text != dark:
 			delete(open, request{e.Who, e.Request})
 		case e.What == leak:
-			found = append(found, violation{at: e.At, text: e.Who + " has left goroutines behind: " + e.Text})
+			found = append(found, violation{at: e.At, text: e.Who + " leaked goroutines: " + e.Text})
 		case e.What == gone && e.Text != "":
 			found = append(found, violation{at: e.At, text: e.Who + " " + e.Text})
 		case e.What == gone && state[e.Who] == starts:
-			found = append(found, violation{at: e.At, text: e.Who + " has ended without a word"})
+			found = append(found, violation{at: e.At, text: e.Who + " exited unexpectedly"})
 		case e.What == keys && e.Text != "" && !isLeftToTTL(e, maps.Values(open)):
-			found = append(found, violation{at: e.At, text: "keys are left on the server that should not be: " + e.Text})
+			found = append(found, violation{at: e.At, text: "leaked Redis keys: " + e.Text})
 		}
 	}
 
@@ -251,7 +251,7 @@ func lostUpdates(h *history) (found []violation) {
 	for _, e := range h.events {
 		if e.What == wrote && there[e.Text] != e.Value {
 			found = append(found, violation{name: e.Name, at: e.At, text: fmt.Sprintf(
-				"%s was told that it had made the counter of %s %d, which is not in the log", e.Text, e.Name, e.Value)})
+				"%s reported a commit that set counter %s to %d, which is not in the log", e.Text, e.Name, e.Value)})
 		}
 	}
 

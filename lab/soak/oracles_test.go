@@ -199,14 +199,14 @@ func TestOraclesDetectViolations(t *testing.T) {
 		{
 			name:     "overlap",
 			scenario: validScenario().hold("w4", 1, 25, 26, 200),
-			oracle:   "O1 no two holders",
-			want:     "two have a: w4 (owner w4.1, fence 200)",
+			oracle:   "O1 mutual exclusion",
+			want:     "mutual exclusion violated on a: w4 (owner w4.1, fence 200)",
 		},
 		{
 			name:     "overlap with a killed holder before its deadline",
 			scenario: validScenario().hold("w4", 1, 1200, 1210, 200),
-			oracle:   "O1 no two holders",
-			want:     "both for",
+			oracle:   "O1 mutual exclusion",
+			want:     "duration:",
 		},
 		{
 			name: "overlap with a holder past its deadline",
@@ -214,90 +214,90 @@ func TestOraclesDetectViolations(t *testing.T) {
 				acquire(8201, "w4", 1, 200, 8700).
 				emit(8800, "w4", 1, event{What: free}).
 				hold("w5", 1, 8750, 8760, 201),
-			oracle: "O1 no two holders",
-			want:   "two have a: w5 (owner w5.1, fence 201)",
+			oracle: "O1 mutual exclusion",
+			want:   "mutual exclusion violated on a: w5 (owner w5.1, fence 201)",
 		},
 		{
 			name:     "fencing token decreases",
 			scenario: validScenario().hold("w4", 1, 8200, 8210, 99),
-			oracle:   "O3 fences grow",
-			want:     "the fence of a does not grow: w4 (owner w4.1, fence 99)",
+			oracle:   "O3 fencing tokens increase",
+			want:     "fencing token of a did not increase: w4 (owner w4.1, fence 99)",
 		},
 		{
 			name:     "fencing token repeats",
 			scenario: validScenario().hold("w4", 1, 8200, 8210, 106),
-			oracle:   "O3 fences grow",
-			want:     "the fence of a does not grow: w4 (owner w4.1, fence 106)",
+			oracle:   "O3 fencing tokens increase",
+			want:     "fencing token of a did not increase: w4 (owner w4.1, fence 106)",
 		},
 		{
 			name: "premature loss",
 			scenario: validScenario().
 				acquire(8201, "w4", 1, 200, 8700).
 				emit(8300, "w4", 1, event{What: ended, Text: string(kindLost)}),
-			oracle: "O7 no loss before its time",
-			want:   "a was lost before its time: w4 (owner w4.1, fence 200)",
+			oracle: "O7 no premature lease loss",
+			want:   "a was lost before expiry: w4 (owner w4.1, fence 200)",
 		},
 		{
 			name: "release finds no lock",
 			scenario: validScenario().
 				hold("w4", 1, 8200, 8210, 200).
 				emit(8211, "w4", 1, event{What: released, Text: string(kindLost)}),
-			oracle: "O7 no loss before its time",
-			want:   "a was lost before its time: w4 (owner w4.1, fence 200)",
+			oracle: "O7 no premature lease loss",
+			want:   "a was lost before expiry: w4 (owner w4.1, fence 200)",
 		},
 		{
 			name:     "lost update",
 			scenario: validScenario().commit("w4/1/0", 2, 3, 3),
-			oracle:   "O2 no lost update",
-			want:     "lost update: commit 4, of w4/1/0",
+			oracle:   "O2 no lost updates",
+			want:     "lost update: commit 4 by w4/1/0",
 		},
 		{
 			name:     "write with a stale claim",
 			scenario: validScenario().commit("w4/1/0", 3, 4, 1),
-			oracle:   "O2 no lost update",
-			want:     "a write of an old claim: commit 4, of w4/1/0",
+			oracle:   "O2 no lost updates",
+			want:     "write with a stale claim: commit 4 by w4/1/0",
 		},
 		{
 			name:     "wrong counter",
 			scenario: wrongCounter,
-			oracle:   "O2 no lost update",
-			want:     "a is 2 at the end, and the last commit, of w2/2/1",
+			oracle:   "O2 no lost updates",
+			want:     "a is 2 at the end, but the last commit, by w2/2/1",
 		},
 		{
 			name:     "reported commit is missing",
 			scenario: validScenario().emit(26, "w2", 2, event{What: wrote, Value: 4, Text: "w2/2/2"}),
-			oracle:   "O2 no lost update",
+			oracle:   "O2 no lost updates",
 			want:     "which is not in the log",
 		},
 		{
 			name:     "grant while the lock is held",
 			scenario: validScenario().request(8050, "w4", 1, toAcquire, yes, 107),
-			oracle:   "O4 leases in an order",
+			oracle:   "O4 replies are linearizable",
 			want:     "acquires a",
 		},
 		{
 			name:     "renewal of an ended lease",
 			scenario: validScenario().request(9500, "w1", 4, toRenew, yes, 0),
-			oracle:   "O4 leases in an order",
+			oracle:   "O4 replies are linearizable",
 			want:     "renews a",
 		},
 		{
 			name:     "rejection while the lock is free",
 			scenario: validScenario().request(8300, "w4", 1, toAcquire, no, 0),
-			oracle:   "O4 leases in an order",
+			oracle:   "O4 replies are linearizable",
 			want:     "acquires a",
 		},
 		{
 			name:     "hold outlasts its proof",
 			scenario: validScenario().acquire(8201, "w4", 1, 200, 9300),
-			oracle:   "O8 no step without belief",
-			want:     "200ms too long",
+			oracle:   "O8 work requires a valid lease",
+			want:     "overrun: 200ms",
 		},
 		{
 			name:     "deadline exceeds its proof",
 			scenario: validScenario().acquire(8201, "w4", 1, 200, 9300).emit(8300, "w4", 1, event{What: free}),
-			oracle:   "O8 no deadline without a proof",
-			want:     "200ms longer than any answer has proven",
+			oracle:   "O8 deadlines are confirmed",
+			want:     "200ms after the confirmed expiry",
 		},
 		{
 			name: "deadline counted from a handoff notification",
@@ -306,19 +306,19 @@ func TestOraclesDetectViolations(t *testing.T) {
 				emit(8900, "w4", 0, event{What: heard, Owner: "w4.1", Fence: 200, Value: 1}).
 				emit(8000, "w4", 1, event{What: asks, Text: byAcquire}).
 				emit(8901, "w4", 1, event{What: held, Fence: 200, Owner: "w4.1", Until: ms(9700)}),
-			oracle: "O8 no step without belief",
-			want:   "belief in a, w4",
+			oracle: "O8 work requires a valid lease",
+			want:   "lease on a, w4",
 		},
 		{
 			name:     "rejection is newer than the handoff",
 			scenario: validScenario().handOff(notifiedAt + 1),
-			oracle:   "O8 no deadline without a proof",
-			want:     "longer than any answer has proven",
+			oracle:   "O8 deadlines are confirmed",
+			want:     "after the confirmed expiry",
 		},
 		{
 			name:     "second release succeeds",
 			scenario: validScenario().releaseTwice(withoutRejoin),
-			oracle:   "O4 leases in an order",
+			oracle:   "O4 replies are linearizable",
 			want:     "releases a",
 		},
 		{
@@ -327,8 +327,8 @@ func TestOraclesDetectViolations(t *testing.T) {
 				acquire(8201, "w4", 1, 200, 9000).
 				emit(8300, "w4", 1, event{What: ended, Text: string(kindLost)}).
 				emit(8400, "w4", 1, event{What: step, Fence: 200, Owner: "w4.1"}),
-			oracle: "O8 no step without belief",
-			want:   "after belief has ended",
+			oracle: "O8 work requires a valid lease",
+			want:   "after the lease ended",
 		},
 		{
 			name: "step after Close returns",
@@ -337,8 +337,8 @@ func TestOraclesDetectViolations(t *testing.T) {
 				emit(8300, "w4", 0, event{What: closing}).
 				emit(8310, "w4", 0, event{What: closed}).
 				emit(8400, "w4", 1, event{What: step, Fence: 200, Owner: "w4.1"}),
-			oracle: "O8 no step without belief",
-			want:   "after belief has ended",
+			oracle: "O8 work requires a valid lease",
+			want:   "after the lease ended",
 		},
 		{
 			name: "Close releases the lock before it cancels the lease",
@@ -348,22 +348,22 @@ func TestOraclesDetectViolations(t *testing.T) {
 				emit(8300, "w4", 0, event{What: closing}).
 				emit(8350, "w4", 1, event{What: step, Fence: 200, Owner: "w4.1"}).
 				hold("w5", 1, 8301, 8400, 201),
-			oracle: "O1 no two holders",
-			want:   "two have a",
+			oracle: "O1 mutual exclusion",
+			want:   "mutual exclusion violated on a",
 		},
 		{
 			name: "permission error without a fault",
 			scenario: validScenario().
 				emit(8200, "w4", 1, event{What: asks, Text: byAcquire}).
 				emit(8201, "w4", 1, event{What: failed, Text: string(kindUnavailable), Error: "NOPERM"}),
-			oracle: "O7 no refusal for nothing",
-			want:   "w4 was told \"NOPERM\" about a",
+			oracle: "O7 no spurious rejections",
+			want:   "w4 got \"NOPERM\" for a",
 		},
 		{
 			name:     "stranded waiter",
 			scenario: newScenario().hold("w1", 1, 10, 20, 100).wait("w2", 1, 15, forever).faultFree(30, 7000),
-			oracle:   "nobody is stranded",
-			want:     "w2 call 1 waits for a",
+			oracle:   "no stranded waiters",
+			want:     "w2 call 1 waited for a",
 		},
 		{
 			name: "stranded waiter is eventually served",
@@ -372,57 +372,57 @@ func TestOraclesDetectViolations(t *testing.T) {
 				faultFree(30, 9000).
 				emit(100, "w2", 1, event{What: asks, Text: byAcquire}).
 				emit(7000, "w2", 1, event{What: held, Fence: 101, Until: ms(7500)}),
-			oracle: "nobody is stranded",
-			want:   "w2 call 1 waits for a",
+			oracle: "no stranded waiters",
+			want:   "w2 call 1 waited for a",
 		},
 		{
 			name:     "waiter is overtaken",
 			scenario: validScenario().wait("w4", 1, 2000, 8900).hold("w1", 5, 7000, 7100, 105).limitOvertakes(1),
-			oracle:   "nobody is overtaken for ever",
-			want:     "is overtaken by 2 later calls",
+			oracle:   "no starvation",
+			want:     "was overtaken by 2 later calls",
 		},
 		{
 			name: "canceled wait returns late",
 			scenario: validScenario().
 				emit(3000, "w4", 1, event{What: asks, Text: byAcquire}).
 				emit(8900, "w4", 1, event{What: failed, Text: string(kindHeld), N: ms(2000)}),
-			oracle: "a cancelled wait returns",
-			want:   "returns 2s after its context has ended",
+			oracle: "canceled waits return promptly",
+			want:   "returned 2s after its context was canceled",
 		},
 		{
 			name:     "unexpected error",
 			scenario: validScenario().emit(50, "w1", 1, event{What: unexpected, Text: "what is this"}),
-			oracle:   "nothing odd",
+			oracle:   "no unexpected results",
 			want:     "what is this",
 		},
 		{
 			name:     "leaked goroutine",
 			scenario: validScenario().emit(9000, "w1", 0, event{What: leak, Text: "goroutine 7"}),
-			oracle:   "a good end",
-			want:     "w1 has left goroutines behind: goroutine 7",
+			oracle:   "clean shutdown",
+			want:     "w1 leaked goroutines: goroutine 7",
 		},
 		{
 			name:     "leaked key",
 			scenario: validScenario().emitParent(9100, keys, parentName, 0, "lockkeeper:a"),
-			oracle:   "a good end",
-			want:     "keys are left on the server that should not be: lockkeeper:a",
+			oracle:   "clean shutdown",
+			want:     "leaked Redis keys: lockkeeper:a",
 		},
 		{
 			name:     "worker exits silently",
 			scenario: validScenario().emit(1, "w4", 0, event{What: starts}).emitParent(50, gone, "w4", 0, ""),
-			oracle:   "a good end",
-			want:     "w4 has ended without a word",
+			oracle:   "clean shutdown",
+			want:     "w4 exited unexpectedly",
 		},
 		{
 			name:     "worker exits with an error",
-			scenario: validScenario().emitParent(50, gone, "w4", 0, "ended with exit status 66"),
-			oracle:   "a good end",
-			want:     "w4 ended with exit status 66",
+			scenario: validScenario().emitParent(50, gone, "w4", 0, "failed with exit status 66"),
+			oracle:   "clean shutdown",
+			want:     "w4 failed with exit status 66",
 		},
 		{
 			name:     "call never returns",
 			scenario: validScenario().wait("w4", 1, 8950, forever).emit(9000, "w4", 0, event{What: bye}),
-			oracle:   "a good end",
+			oracle:   "clean shutdown",
 			want:     "w4 call 1 never returned",
 		},
 	}

@@ -38,7 +38,7 @@ func TestStalePrimaryExplainsFailedRelease(t *testing.T) {
 				assert.Equal(t, v.announced, tt.wantAnnounced, v.text)
 				oracles = append(oracles, v.oracle)
 			}
-			assert.SliceEqual(t, oracles, []string{"O4 leases in an order", "O7 no loss before its time"})
+			assert.SliceEqual(t, oracles, []string{"O4 replies are linearizable", "O7 no premature lease loss"})
 		})
 	}
 }

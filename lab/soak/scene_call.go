@@ -131,7 +131,7 @@ func (c *caller) lock() *lockkeeper.Lock {
 
 func (c *caller) noteFailure(err error) {
 	if k := kindOf(err); k == "" || k == unknown || k == kindClosed {
-		c.parts[0].reportViolation("a call ended without a lease: %v", err)
+		c.parts[0].reportViolation("call returned without a lease: %v", err)
 	}
 
 	for _, part := range c.parts {

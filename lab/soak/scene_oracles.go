@@ -11,14 +11,14 @@ import (
 // what no process and no server was stalled in, so that a busy machine raises no alarm.
 var sceneInvariants = []invariant{
 	{name: "slots stay busy", check: inEachWorkload(idleSlots)},
-	{name: "a process is served in order", check: inEachWorkload(servedOutOfOrder)},
-	{name: "All gets its turn", check: inEachWorkload(starvedAlls)},
-	{name: "a wait behind holders matches ErrHeld", check: inEachWorkload(falseOutages)},
+	{name: "FIFO order within a process", check: inEachWorkload(servedOutOfOrder)},
+	{name: "All is not starved", check: inEachWorkload(starvedAlls)},
+	{name: "timeouts under contention match ErrHeld", check: inEachWorkload(falseOutages)},
 	{name: "WithMaxHold counts from the last grant", check: inEachWorkload(wrongMaxHolds)},
-	{name: "All has the slot of its semaphore", check: inEachWorkload(wrongSlotsOfAll)},
-	{name: "Pass and Reentrant work without faults", check: inEachWorkload(needlessFailures)},
-	{name: "a ticket lasts until it is adopted", check: inEachWorkload(destroyedTickets)},
-	{name: "no lease is lost without a cause", check: inEachWorkload(needlessLosses)},
+	{name: "All reports its semaphore slot", check: inEachWorkload(wrongSlotsOfAll)},
+	{name: "Pass and Reentrant succeed without faults", check: inEachWorkload(needlessFailures)},
+	{name: "tickets stay valid until adopted", check: inEachWorkload(destroyedTickets)},
+	{name: "no spurious lease loss", check: inEachWorkload(needlessLosses)},
 }
 
 // A workloadHistory is the part of a history that is about one workload.
@@ -34,7 +34,7 @@ func inEachWorkload(oracle func(workloadHistory) []violation) func(*history) []v
 		for _, s := range h.scenes {
 			for i := range s.Workloads {
 				if all := oracle(workloadHistory{h, s, &s.Workloads[i]}); len(all) > 0 {
-					all[0].text = fmt.Sprintf("%s: %s (%d in all)", s.describe(&s.Workloads[i]), all[0].text, len(all))
+					all[0].text = fmt.Sprintf("%s: %s (%d in total)", s.describe(&s.Workloads[i]), all[0].text, len(all))
 					found = append(found, all[0])
 				}
 			}
@@ -102,7 +102,7 @@ func idleSlots(w workloadHistory) []violation {
 	}
 
 	return []violation{{name: lock.Name, at: to, text: fmt.Sprintf(
-		"from %s on, its slots are held for %.0f %% of the time: at least %.0f %% are needed", w.clock(from), 100*share, 100*leastBusy)}}
+		"slot utilization after %s was %.0f%% (minimum %.0f%%)", w.clock(from), 100*share, 100*leastBusy)}}
 }
 
 // unnoticed is a delay that the oracles put up with: twice the longest one that no pulse notes.
@@ -128,7 +128,7 @@ func servedOutOfOrder(w workloadHistory) (found []violation) {
 		}
 
 		if len(overtaken) > 0 {
-			found = append(found, blame(late, s.from, "is served as %s before %d earlier calls of its process; the first is %s",
+			found = append(found, blame(late, s.from, "was served as %s before %d earlier calls from its process; the first was %s",
 				late.role(), len(overtaken), overtaken[0]))
 		}
 	}
@@ -141,7 +141,7 @@ func (a *attempt) role() string {
 		return "a writer"
 	}
 
-	return "a sharer"
+	return "a shared holder"
 }
 
 // starvedAlls finds calls of All that wait while the callers of its last lock go round and round.
@@ -165,7 +165,7 @@ func starvedAlls(w workloadHistory) (found []violation) {
 		}
 
 		if turns > most {
-			found = append(found, blame(call, call.to, "is overtaken by %d later calls: at most %d are allowed", turns, most))
+			found = append(found, blame(call, call.to, "was overtaken by %d later calls (limit %d)", turns, most))
 		}
 	}
 
@@ -183,7 +183,7 @@ func falseOutages(w workloadHistory) (found []violation) {
 		}
 
 		if slices.ContainsFunc(holds, func(s *span) bool { return s.from < call.to && call.from < s.to }) {
-			found = append(found, blame(call, call.to, "has waited behind other holders, and is told: %s", call.detail))
+			found = append(found, blame(call, call.to, "waited behind other holders, but failed without ErrHeld: %s", call.detail))
 		}
 	}
 
@@ -201,9 +201,9 @@ func wrongMaxHolds(w workloadHistory) (found []violation) {
 		switch {
 		case limit == 0 || isRival:
 		case s.endedByMaxHold() && s.loss.At-s.from < limit-unnoticed && w.isCalm(s.from-limit, s.loss.At):
-			found = append(found, blame(s.attempt, s.loss.At, "has %s of its %s", time.Duration(s.loss.At-s.from), w.load.MaxHold))
+			found = append(found, blame(s.attempt, s.loss.At, "lost its lease after only %s with WithMaxHold(%s)", time.Duration(s.loss.At-s.from), w.load.MaxHold))
 		case s.end == free && s.to-s.from > limit+unnoticed:
-			found = append(found, blame(s.attempt, s.to, "still has its lease after %s of its %s", time.Duration(s.to-s.from), w.load.MaxHold))
+			found = append(found, blame(s.attempt, s.to, "still held its lease after %s with WithMaxHold(%s)", time.Duration(s.to-s.from), w.load.MaxHold))
 		}
 	}
 
@@ -214,7 +214,7 @@ func wrongMaxHolds(w workloadHistory) (found []violation) {
 func wrongSlotsOfAll(w workloadHistory) (found []violation) {
 	for _, s := range w.allHolds() {
 		if e := s.slotOfAll; e.What != "" && e.Slot != s.slot {
-			found = append(found, blame(s.attempt, e.At, "has the slot %d, and All reports %d", s.slot, e.Slot))
+			found = append(found, blame(s.attempt, e.At, "held slot %d, but All reported %d", s.slot, e.Slot))
 		}
 	}
 
@@ -254,7 +254,7 @@ func destroyedTickets(w workloadHistory) (found []violation) {
 		case call.outcome != failed:
 			delete(tickets, call.adopts)
 		case call.reason == kindLost && call.to < ticket.Until && w.stalled(ticket.At, call.to) == 0:
-			found = append(found, blame(call, call.to, "finds its ticket gone, after %d calls of Adopt that failed: %s", failures[call.adopts], call.detail))
+			found = append(found, blame(call, call.to, "lost its ticket after %d failed Adopt calls: %s", failures[call.adopts], call.detail))
 		default:
 			failures[call.adopts]++
 		}
@@ -271,7 +271,7 @@ func needlessLosses(w workloadHistory) (found []violation) {
 
 	for _, s := range w.allHolds() {
 		if s.end == ended && !s.endedByMaxHold() && w.stalled(s.loss.At-int64(2*sceneTTL), s.loss.At) < int64(sceneTTL/5) {
-			found = append(found, blame(s.attempt, s.loss.At, "loses its lease: %s", s.loss.Error))
+			found = append(found, blame(s.attempt, s.loss.At, "lost its lease: %s", s.loss.Error))
 		}
 	}
 

@@ -79,7 +79,7 @@ func TestSceneDetectsOvertakingWithinProcess(t *testing.T) {
 			work("w1", 1, byDo, 1100, 3000, 3300).work(who, 2, byDo, asked, 2000, 2300)
 	}
 
-	assertOnlyViolation(t, overtakes("w1", 1600), "a process is served in order")
+	assertOnlyViolation(t, overtakes("w1", 1600), "FIFO order within a process")
 	assertValid(t, overtakes("w2", 1600))
 	assertValid(t, overtakes("w1", 1150))
 	assertValid(t, overtakes("w1", 1600).stall(1100, 1700))
@@ -94,7 +94,7 @@ func TestSceneDetectsStarvationOfAll(t *testing.T) {
 		return s
 	}
 
-	assertOnlyViolation(t, behind(9), "All gets its turn")
+	assertOnlyViolation(t, behind(9), "All is not starved")
 	assertValid(t, behind(4))
 	assertValid(t, behind(9).stall(1100, 1700))
 }
@@ -105,7 +105,7 @@ func TestSceneDetectsContentionReportedAsOutage(t *testing.T) {
 			giveUp("w2", 1, how, 1500, 2500, reason)
 	}
 
-	assertOnlyViolation(t, failsWith(overload, byAll, kindUnavailable), "a wait behind holders matches ErrHeld")
+	assertOnlyViolation(t, failsWith(overload, byAll, kindUnavailable), "timeouts under contention match ErrHeld")
 	assertValid(t, failsWith(overload, byAll, kindHeld))
 	assertValid(t, failsWith(overload, byElection, kindContext))
 	assertValid(t, failsWith(replicasHang, byAll, kindUnavailable))
@@ -135,7 +135,7 @@ func TestSceneDetectsWrongSlotFromAll(t *testing.T) {
 			emit(1011, "w1", 1, event{What: slotOfAll, Slot: slot})
 	}
 
-	assertOnlyViolation(t, reports(0), "All has the slot of its semaphore")
+	assertOnlyViolation(t, reports(0), "All reports its semaphore slot")
 	assertValid(t, reports(1))
 }
 
@@ -147,7 +147,7 @@ func TestSceneDetectsFailureWithoutFault(t *testing.T) {
 					emit(2100, "w1", 1, event{What: failure, Until: ms(2300)})
 			}
 
-			assertOnlyViolation(t, fails(queue), "Pass and Reentrant work without faults")
+			assertOnlyViolation(t, fails(queue), "Pass and Reentrant succeed without faults")
 			assertValid(t, fails(replicasHang))
 			assertValid(t, fails(queue).stall(2100, 2300))
 		})
@@ -164,7 +164,7 @@ func TestSceneDetectsDestroyedTicket(t *testing.T) {
 			emit(3500, "w2", 2, event{What: adopts, Text: "ticket"})
 	}
 
-	assertOnlyViolation(t, failedOnce().failAdopt(2, 2500, kindLost), "a ticket lasts until it is adopted")
+	assertOnlyViolation(t, failedOnce().failAdopt(2, 2500, kindLost), "tickets stay valid until adopted")
 	assertValid(t, adopted())
 	assertValid(t, adopted().failAdopt(3, 4000, kindLost))
 	assertValid(t, failedOnce().failAdopt(2, 5200, kindLost))
@@ -177,7 +177,7 @@ func TestSceneDetectsUnexplainedLoss(t *testing.T) {
 			emit(3300, "w1", 1, event{What: ended, Text: string(kindLost), Error: "no renewal was answered in time"})
 	}
 
-	assertOnlyViolation(t, loses(slotMoves), "no lease is lost without a cause")
+	assertOnlyViolation(t, loses(slotMoves), "no spurious lease loss")
 	assertValid(t, loses(replicasHang))
 	assertValid(t, loses(slotMoves).stall(2000, 3000))
 }

@@ -233,20 +233,20 @@ func (s *summary) failovers() (n int) {
 func (s *summary) print(w io.Writer) {
 	line := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 	short := func(ns int64) time.Duration { return time.Duration(ns).Round(time.Millisecond) }
-	line("%d calls in %d rounds: %d acquisitions, %d of them hand-offs; %d waits cancelled, %d tries found it held",
+	line("%d calls in %d rounds: %d acquisitions, %d of them handoffs; %d waits canceled, %d Try calls found the lock held",
 		s.calls, s.rounds, s.acquired, s.handOffs, s.cancelled, s.tries)
-	line("%d leases lost, %d grants too late, %d releases without an answer; %d commits, %d stale writes refused",
+	line("%d leases lost, %d grants too late, %d releases without a reply; %d commits, %d stale writes rejected",
 		s.lost, s.stale, s.unreleased, s.commits, s.fenced)
-	line("%d holds of sharers, %d of All, %d of inner leases; %d tickets, %d adopted in %d attempts; %d writes by Exec",
+	line("%d shared holds, %d All holds, %d reentrant holds; %d tickets, %d adopted in %d attempts; %d writes by Exec",
 		s.sharers, s.ofAll, s.kinds[reentered], s.kinds[passed], s.adopted, s.kinds[adopts], s.kinds[ran])
 	if s.scenes > 0 {
-		line("%d scenes, stalled for %s of their %s; %d calls of Adopt failed while replicas hung, %d leases outlasted the move of their slot",
+		line("%d scenes, stalled for %s of their %s; %d Adopt calls failed while replicas hung, %d leases survived a slot migration",
 			s.scenes, short(s.sceneStalls), short(s.sceneTime), s.failedAdoptions, s.movedLeases)
 	}
 
 	for _, adapter := range slices.Sorted(maps.Keys(s.generators)) {
 		c := s.generators[adapter]
-		line("the load generator on %s: %d of %d calls worked; at most %d connections, %d goroutines and %d MiB", adapter, c.Working, c.Calls, c.Connections, c.Goroutines, c.Heap>>20)
+		line("%s load generator: %d of %d calls succeeded; at most %d connections, %d goroutines and %d MiB", adapter, c.Working, c.Calls, c.Connections, c.Goroutines, c.Heap>>20)
 	}
 
 	line("%d faults of %d kinds:", s.total(), len(s.faults))
@@ -257,18 +257,18 @@ func (s *summary) print(w io.Writer) {
 	line("longest wait for a lock: %s, without faults %s, overtaken by %d later calls at most",
 		short(s.longestWait), short(s.longestPeace), s.overtaken)
 	if len(s.gaps) > 0 {
-		line("from one holder to the next, without faults: half within %s, 99 of 100 within %s",
+		line("handoff latency without faults: p50 %s, p99 %s",
 			time.Duration(rig.Percentile(s.gaps, 50)).Round(time.Microsecond), time.Duration(rig.Percentile(s.gaps, 99)).Round(time.Microsecond))
 	}
 
-	line("longest time without faults in which a lock was free and somebody waited: %s (%s)", short(s.longestIdle), s.idleWhere)
-	line("longest return of a cancelled wait, without faults: %s; longest Close: %s; nothing on the server %s after the end",
+	line("longest wait for a free lock without faults: %s (%s)", short(s.longestIdle), s.idleWhere)
+	line("slowest cancellation without faults: %s; slowest Close: %s; Redis keys gone %s after the end",
 		short(s.longestLate), short(s.longestClose), short(s.longestKeys))
-	line("%s of waiting for a processor (stops included) or for a plain answer of the server, all workers together", short(s.stalled))
-	line("%d histories of a lock with %d requests in an order that explains all answers, %d undecided; %d steps of work, each under a lease that was proven",
+	line("%s stalled across all workers, waiting for CPU (including suspensions) or for Redis", short(s.stalled))
+	line("%d lock histories with %d requests checked for linearizability, %d undecided; %d work steps checked for a valid lease",
 		s.histories, s.requests, s.undecided, s.steps)
 	if s.lossy > 0 {
-		line("where Redis loses its memory, two had a lock in %d of %d rounds: that is allowed there, and shows that the faults bite", s.broken, s.lossy)
+		line("holders overlapped in %d of %d rounds with Redis data loss, which is allowed and shows that the faults take effect", s.broken, s.lossy)
 	}
 
 	if n := s.failovers(); n > 0 {
@@ -276,7 +276,7 @@ func (s *summary) print(w io.Writer) {
 	}
 
 	if len(s.announced) > 0 {
-		line("where they have lost writes to a lock, or a replaced primary has answered, these promises did not hold, as announced:")
+		line("documented anomalies, where a failover lost writes to a lock or a former primary responded:")
 		for _, name := range slices.Sorted(maps.Keys(s.announced)) {
 			line("  %4d %s", s.announced[name], name)
 		}
