@@ -24,7 +24,7 @@ const (
 
 var (
 	// textFile matches the files that can mention a page.
-	textFile = regexp.MustCompile(`(\.(md|go|lua|txt|want|ya?ml|json|service|html|js|sh)|Makefile|Dockerfile)$`)
+	textFile = regexp.MustCompile(`(\.(md|go|lua|txt|want|ya?ml|json|service|html|js|sh|mk)|Makefile|Dockerfile)$`)
 
 	codeBlock   = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
 	codeSpan    = regexp.MustCompile("`[^`\n]*`")

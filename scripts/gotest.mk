@@ -1,0 +1,33 @@
+# Build flags, and the test runner that the test targets share.
+
+# Compiling all packages takes minutes for each set of flags and versions. So everything that does not need the race
+# detector has the flags of make build. With -trimpath, a new clone uses what another one has compiled.
+# Only make test and make demo keep the user's flags, to share what the README's go run has compiled.
+USER_GOFLAGS := $(GOFLAGS)
+export GOFLAGS += -trimpath
+vet lint cover test-install histories test-plain-%: export CGO_ENABLED := 0
+test demo: export GOFLAGS := $(USER_GOFLAGS)
+
+# Most of a first make test is compiling, which is faster with fewer garbage collections.
+test: export GOGC ?= 400
+
+# $(call gotest,MODULE) is go test with a line for each package, then the output of the failed tests, and the counts.
+# go tool would ignore -trimpath, and compile the standard library once more for gotestsum.
+#
+# Many tests wait, so more of them run at a time than two cores suggest. -vet=off: make lint vets them. -ldflags:
+# linking is faster without symbols for a debugger, and stack traces still have line numbers.
+gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools/gotestsum --format-hide-empty-pkg --hide-summary=$(if $(SKIPPED),none,skipped) \
+	--post-run-command '../scripts/counts.sh $@' --raw-command -- \
+	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off $(CACHING) -p 4 -parallel 4 -timeout 60m -ldflags='-s -w'
+
+# Outside CI, make test reuses the results of unchanged packages. The pattern of -skip matches no test. It is part of
+# the cache key, so a change to the servers or the environment runs all tests again.
+CACHING = -count=1
+ifndef CI
+test: CACHING = -skip=^environment-$(shell scripts/test-environment.sh)
+endif
+
+# The packages that take longest start first. BEFORE_TEST_ALL=1 leaves out those that make test-all runs in full with the
+# same flags and dependencies.
+LIST_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush ./flush/internal/worker . ./schedule ./...
+PACKAGES       = $$($(LIST_PACKAGES) | grep -Ev '/packaging$(if $(BEFORE_TEST_ALL),|$(NO_RACE_PATTERN)|$(DRIVERS))')

@@ -1,0 +1,86 @@
+# The parts of make test-all and make test-versions. "plain" means without -race. The minimum versions of the
+# dependencies are in go.mod, and the current ones in packaging/current.mod and lab/go.mod.
+#
+#   Target                          Tests                                Dependencies
+#   test-race-root                  Main module except NO_RACE_PATTERN   Current
+#   test-plain-root                 NO_RACE_PATTERN                      Minimum
+#   test-plain-bulk                 testcost.Bulk                        Minimum
+#   test-plain-drivers              Adapters, SQL drivers                Minimum
+#   test-plain-{redis,valkey}       Short, newest servers                Minimum
+#   test-{race,plain}-lab           Short, lab                           Current
+#   test-race-endtoend              End-to-end suite                     Current
+#   test-plain-browser              Dashboard                            Current
+#   test-versions-{oldest,newest}   Short, pinned servers (nightly)      Minimum
+
+# make test-all runs these packages without the race detector, in a fraction of the CPU time: they have no goroutines,
+# or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to make test-lab.
+NO_RACE_PATTERN := /internal/(lock/core|flushstate|schedulerules|memredis|test/repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|benchplot|flushbench|scriptbench|schematest|browsertest)$$
+
+# SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
+# but then the detector reports races on data that a sync.Map protects. No other target shares these builds, so
+# they can skip the debug information that the linker would discard.
+RACE := -race -gcflags=all=-dwarf=false -gcflags='modernc.org/...=-dwarf=false -d=checkptr=0'
+test-race-%: export CGO_ENABLED := 1
+# By default, the race detector delays the end of each process by a second.
+test-race-%: export GORACE := atexit_sleep_ms=0
+
+# The race detector runs with the current dependencies. make test and the other runs in the root have the oldest.
+test-race-root:
+	@$(call gotest,.) $(CURRENT_MODFILE) $(RACE) $$($(LIST_PACKAGES) | grep -Ev '$(NO_RACE_PATTERN)')
+
+test-plain-root:
+	@$(call gotest,.) $$($(LIST_PACKAGES) | grep -E '$(NO_RACE_PATTERN)')
+
+test-plain-bulk:
+	@$(call gotest,.) $$(scripts/bulk-tests.sh)
+
+# Here the long tests of the clients and drivers meet the oldest dependencies.
+DRIVERS := /adapters|/internal/store$$
+test-plain-drivers:
+	@$(call gotest,.) $$($(LIST_PACKAGES) | grep -E '$(DRIVERS)')
+
+# These tests are slow, and their results don't depend on a server's version.
+SIMULATIONS := ^Test(Simulation|Fleet$$|NoLocalTimeTwice|TickRunsOnceIfZoneDatabasesDiffer)
+
+# The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
+# simulations and miniredis use no server, and SQLite stands for all databases.
+test-plain-redis test-plain-valkey: NEWEST = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/lockkeeper-tests/$*/bin/$*-server
+test-plain-redis test-plain-valkey: test-plain-%:
+	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
+	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
+	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule{,/internal/jobstore} \
+		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
+	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
+
+test-race-lab:
+	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(NO_RACE_PATTERN)|/endtoend')
+
+# One of the drivers needs cgo, as the race detector does.
+test-race-endtoend:
+	@$(call gotest,lab) $(RACE) ./endtoend
+
+test-plain-lab:
+	@$(call gotest,lab) -short ./pipe $$(go list -C lab -e ./... | grep -E '$(NO_RACE_PATTERN)' | grep -v /browsertest)
+
+test-plain-browser:
+	@$(call gotest,lab) ./browsertest
+
+# Keep docs/reference/versions.md in sync with these versions.
+test-versions-oldest: REDIS_VERSION    := 6.2.6
+test-versions-oldest: POSTGRES_VERSION := 12.2
+test-versions-oldest: MYSQL_VERSION    := 8.0.33
+test-versions-newest: REDIS_VERSION    := 8.8.0
+test-versions-newest: POSTGRES_VERSION := 18.6
+test-versions-newest: MYSQL_VERSION    := 9.6.0
+
+# Only packages whose tests can start a server run. The simulations, miniredis and MariaDB are the same as in make test.
+test-versions-%: PACKAGES = $$(go list -e -test -f '{{if .ForTest}}{{.ForTest}} {{.Deps}}{{end}}' ./... | \
+	awk '/internal\/test\/(redistest|sqltest)/ { print $$1 }' | grep -Ev '/packaging|/internal/test/|/child$$')
+test-versions-%: export CGO_ENABLED := 0
+.PHONY: test-versions-oldest test-versions-newest
+test-versions-oldest test-versions-newest: deps
+	@redis=$$(scripts/deps.sh --server redis $(REDIS_VERSION)) && \
+	postgres=$$(scripts/deps.sh --server postgresql $(POSTGRES_VERSION)) && \
+	mysql=$$(scripts/deps.sh --server mysql $(MYSQL_VERSION)) && \
+	export LOCKKEEPER_REDIS_SERVER="$$redis/redis-server" LOCKKEEPER_POSTGRES_BIN="$$postgres" LOCKKEEPER_MYSQLD="$$mysql/mysqld" && \
+	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(MariaDB|miniredis)' $(PACKAGES)
