@@ -55,7 +55,7 @@ jobs:
       - name: Let git use the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory '*'
       - name: Install micromamba, which installs MySQL, Valkey and the newest Redis
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: .ci/run

@@ -51,7 +51,7 @@ jobs:
         run: git config --system --add safe.directory '*'
       - name: Install micromamba, which installs MySQL and other server versions
         if: startsWith(matrix.target, 'test-')
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Install the browser and the other programs that lab tests use
