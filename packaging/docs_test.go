@@ -87,7 +87,6 @@ var expectedOutput = map[string]string{
 	"sqlite3 blog.db 'SELECT":       "1003",
 	"sqlite3 site.db 'SELECT":       "42",
 	"psql -h ":                      "Ann",
-	"go run .":                      "this process has the lock, with fence ",
 }
 
 // usedKeys records which keys of these tables have matched.
@@ -319,7 +318,7 @@ func (r *reader) followBlock(b block) {
 		command, want, _ := strings.Cut(text[2:], "\n")
 		r.checkTranscript(command, want)
 	case b.language == "go":
-		r.runGoProgram(text)
+		r.runGoProgram(b.page, text)
 	case b.language == "python":
 		r.write("page.py", "import os, redis\nr = redis.from_url(os.environ['LOCKKEEPER_REDIS'])\n"+text)
 		r.mustRun("/usr/bin/python3 page.py && lockkeeper flush drain -f players.yaml")
@@ -528,13 +527,23 @@ func (r *reader) stopWaiters() {
 }
 
 // runGoProgram runs a whole program. TestCodeInDocumentsIsCompiled compiles the snippets.
-func (r *reader) runGoProgram(text string) {
+func (r *reader) runGoProgram(page, text string) {
 	r.Helper()
 	if !strings.HasPrefix(text, "package main\n") {
 		return
 	}
+
+	if page == "README.md" { // its reader is in the clone, and its program runs until Ctrl-C
+		r.mustRun("mkdir leader")
+		r.write("leader/main.go", text)
+		r.mustRun("go build -o bin/leader ./leader")
+		r.serve("bin/leader", "this process is the leader", 1)
+		r.stop()
+		return
+	}
+
 	r.write("main.go", text)
-	r.runStatement("go run .")
+	assert.Contains(r, r.mustRun("go run ."), "this process has the lock, with fence ")
 }
 
 // checkMapping validates a fragment of a flush config file: a new mapping, or more settings of an existing one.
