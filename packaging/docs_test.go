@@ -22,8 +22,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// The tables below supply what a page says only in prose, and list what can't run here. Each key is a prefix of a
-// block or command. The test fails if a key matches nothing, or if a block is neither runnable nor listed.
+// The tables below supply what a page says only in prose, and list what can't run here. Each key is a page, or a prefix
+// of a block or command. The test fails if a prefix matches nothing, or if a block is neither runnable nor listed.
 
 // notRun are commands that need more than this machine, and blocks that are not commands.
 var notRun = map[string]string{
@@ -52,15 +52,18 @@ const (
 	workerReady = "epoch=" // logged by a flush worker once it is active
 )
 
+// pagePrerequisites lists the commands that a page assumes the reader has run.
+var pagePrerequisites = map[string]string{
+	"docs/guides/library.md": clone + " && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
+}
+
 // prerequisites lists the commands that a block assumes the reader has run.
 var prerequisites = map[string]string{
 	// A copy of the source without git. With cgo disabled, most packages are already in the build cache.
-	"go run ./cmd/": clone + " && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
-	"make test":     "export MAKEFLAGS=n", // a dry run, since .ci/run does the real one
+	"go run ":   clone + " && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
+	"make test": "export MAKEFLAGS=n", // a dry run, since .ci/run does the real one
 	"make build": "cd $PAGE && rm -rf lockkeeper && " + clone +
 		" && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
-	"go mod edit ": "cd $PAGE && { test -d lockkeeper || " + clone + "; }" +
-		" && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
 
 	// Fix the two problems that doctor would report.
 	"lockkeeper doctor ": "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml",
@@ -80,7 +83,7 @@ var services = map[string]string{
 
 // expectedOutput lists what other commands must print, where the page doesn't show it.
 var expectedOutput = map[string]string{
-	"go run ./cmd/lockkeeper demo":  "nothing was lost",
+	"go run ":                       "nothing was lost",
 	"make test":                     "go test",
 	"lockkeeper run outbox ":        "active",
 	"lockkeeper run --wait 0 clean": "cleaning up",
@@ -215,6 +218,9 @@ func TestDocuments(t *testing.T) {
 			}
 			r := newReader(t, m, u, files, page)
 			r.dropTables()
+			if commands, ok := pagePrerequisites[page]; ok {
+				r.mustRun(commands)
+			}
 			for _, b := range blocks[page] {
 				if !hasAnyPrefix(b.text, setupBlocks) {
 					r.followBlock(b)
