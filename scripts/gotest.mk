@@ -27,7 +27,6 @@ ifndef CI
 test: CACHING = -skip=^environment-$(shell scripts/test-environment.sh)
 endif
 
-# The packages that take longest start first. BEFORE_TEST_ALL=1 leaves out those that make test-all runs in full with the
-# same flags and dependencies.
+# The packages that take longest start first.
 LIST_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush ./flush/internal/worker . ./schedule ./...
-PACKAGES       = $$($(LIST_PACKAGES) | grep -Ev '/packaging$(if $(BEFORE_TEST_ALL),|$(NO_RACE_PATTERN)|$(DRIVERS))')
+PACKAGES       = $$($(LIST_PACKAGES) | grep -v /packaging)

@@ -28,8 +28,11 @@ test-race-%: export GORACE := atexit_sleep_ms=0
 test-race-root:
 	@$(call gotest,.) $(CURRENT_MODFILE) $(RACE) $$($(LIST_PACKAGES) | grep -Ev '$(NO_RACE_PATTERN)')
 
+# $(call remaining,PATTERN) lists the matching packages. AFTER_TEST=1 omits those that make test has run in full.
+remaining = $(LIST_PACKAGES) | grep -E '$(1)'$(if $(AFTER_TEST), | xargs scripts/remaining-packages.sh)
+
 test-plain-root:
-	@$(call gotest,.) $$($(LIST_PACKAGES) | grep -E '$(NO_RACE_PATTERN)')
+	@packages=$$($(call remaining,$(NO_RACE_PATTERN))) && $(call gotest,.) $$packages
 
 test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)
@@ -37,7 +40,7 @@ test-plain-bulk:
 # Here the long tests of the clients and drivers meet the oldest dependencies.
 DRIVERS := /adapters|/internal/store$$
 test-plain-drivers:
-	@$(call gotest,.) $$($(LIST_PACKAGES) | grep -E '$(DRIVERS)')
+	@packages=$$($(call remaining,$(DRIVERS))) && $(call gotest,.) $$packages
 
 # These tests are slow, and their results don't depend on a server's version.
 SIMULATIONS := ^Test(Simulation|Fleet$$|NoLocalTimeTwice|TickRunsOnceIfZoneDatabasesDiffer)
