@@ -13,7 +13,7 @@ CURRENT_MODFILE := -modfile=packaging/current.mod
 each = rc=0; for m in $(MODULES); do (cd $$m && $(1)) || { echo "failed in module $$m: $(1)"; rc=1; }; done; exit $$rc
 
 .DEFAULT_GOAL := help
-.PHONY: help deps deps-race deps-all vet lint test test-short cover test-all test-install build dist cross demo tidy tidy-check clean
+.PHONY: help deps deps-race deps-all vet lint test test-short cover test-all test-install build dist cross demo update-deps tidy tidy-check clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -69,6 +69,12 @@ cross: ## check that the binary and the adapters compile for macOS and Windows
 
 demo: ## run lockkeeper demo: three workers flush Redis to SQLite, and one of them is killed
 	@go run ./cmd/lockkeeper demo
+
+# go get -u ./... in lab would look up Lockkeeper itself online, despite the replace directive.
+update-deps: ## update packaging/current.mod and lab/go.mod to the latest dependencies
+	go get $(CURRENT_MODFILE) -u -t ./...
+	cd lab && go get -u $$(go list -deps -test -f '{{if not .Standard}}{{.ImportPath}}{{end}}' ./... | grep -v github.com/lockkeeper/)
+	@$(MAKE) --no-print-directory tidy
 
 tidy: ## go mod tidy in every module
 	@go -C packaging/tools mod tidy && go mod tidy $(CURRENT_MODFILE) && $(call each,go mod tidy)
