@@ -97,7 +97,8 @@ func TestWriteUpdatesFenceRowUnlessServerIsStandalone(t *testing.T) {
 				defer func() { _ = db.Close() }() // no connection is open
 				fences, err := New(db, MySQL)
 				require.NoError(t, err)
-				claim := &Claim{store: fences, begin: sqltx.Plain(db), resource: "r", fence: 7, owner: "me"}
+				begin := sqltx.Plain(db)
+				claim := &Claim{store: fences, begin: &begin, resource: "r", fence: 7, owner: "me"}
 
 				// The cached result of SHOW expires before the third write.
 				var writes []string
@@ -133,7 +134,8 @@ func TestWriteFailsIfClusterCheckReportsRollback(t *testing.T) {
 			defer func() { _ = db.Close() }()
 			fences, err := New(db, MariaDB)
 			require.NoError(t, err)
-			claim := &Claim{store: fences, begin: sqltx.Plain(db), resource: "r", fence: 7, owner: "me"}
+			begin := sqltx.Plain(db)
+			claim := &Claim{store: fences, begin: &begin, resource: "r", fence: 7, owner: "me"}
 
 			err = claim.Write(t.Context(), func(context.Context, *sql.Tx) error { return nil })
 

@@ -183,7 +183,8 @@ func checkClaim(resource string, holder Holder) error {
 // claimOnce claims without a repair. It inserts the row only if it is missing, and in a transaction of its own.
 // On InnoDB, transactions that insert an existing row share its lock, and then none of them could change it.
 func (s *Store) claimOnce(ctx context.Context, resource string, fence lockkeeper.Fence, owner string) (*Claim, error) {
-	c := &Claim{store: s, begin: sqltx.BeginnerFrom(ctx, s.db), resource: resource, fence: fence, owner: owner}
+	begin := sqltx.BeginnerFrom(ctx, s.db)
+	c := &Claim{store: s, begin: &begin, resource: resource, fence: fence, owner: owner}
 	err := again(ctx, isPassing, func() error {
 		err := c.install(ctx)
 		if !errors.Is(err, errNoRow) {
@@ -230,7 +231,7 @@ func isMissing(err error) bool {
 // safe for concurrent use.
 type Claim struct {
 	store    *Store
-	begin    sqltx.Beginner
+	begin    *sqltx.Beginner // a pointer, because a func field would make Claim incomparable
 	resource string
 	fence    lockkeeper.Fence
 	owner    string
