@@ -36,6 +36,8 @@ type Engine struct {
 	settingsOnce   sync.Once // for warnOfSettings
 
 	locks atomic.Pointer[lockkeeper.Client] // nil until Open, Run or Begin supplies the lock client
+
+	claimTimeouts atomic.Int32 // how many of Lead's claims in a row have timed out
 }
 
 // New returns an engine that reads from conn and writes to sink, without contacting either. The sink must have the

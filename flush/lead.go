@@ -3,12 +3,14 @@ package flush
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -24,11 +26,14 @@ const ballastBytes = 8 << 20
 
 // Lead flushes under lease until ctx is canceled or the database rejects this worker's epoch. [Engine.Run] calls it
 // whenever the worker is elected.
+//
+// Lead fails if claiming the job takes more than 30 seconds, so that a standby can take over. The limit doubles with
+// each consecutive timeout, so a sink that is merely slow still succeeds.
 func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	workCtx, cancel := withTimeToFinish(ctx, lease)
 	defer cancel()
 
-	session, err := e.Begin(workCtx, lease)
+	session, err := e.beginOrCancel(workCtx, cancel, lease)
 	if err != nil {
 		e.job.Log.Log(ctx, failureLevel(err), "elected, but the job could not be claimed", "error", err)
 		e.reporter.RecordPass(err)
@@ -63,6 +68,23 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 		return nil
 	}
 	return err
+}
+
+// beginOrCancel is Begin, but calls cancel if the claim takes too long. A deadline would also end a successful term,
+// because a custom sink may keep the context of its Claim.
+func (e *Engine) beginOrCancel(ctx context.Context, cancel context.CancelFunc, lease *lockkeeper.Lease) (*Session, error) {
+	timeout := job.WriteTimeout << e.claimTimeouts.Load()
+	timer := time.AfterFunc(timeout, cancel)
+	term, control, err := e.bindAndClaim(ctx, lease)
+	if !timer.Stop() {
+		e.claimTimeouts.Add(1)
+		return nil, fmt.Errorf("flush: no response to the claim within %s: %w", timeout, context.DeadlineExceeded)
+	}
+	e.claimTimeouts.Store(0)
+	if err != nil {
+		return nil, err
+	}
+	return e.startSession(ctx, term, control)
 }
 
 // withTimeToFinish returns a context that outlives ctx by finishTimeout, so that the worker can finish its

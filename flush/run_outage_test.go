@@ -30,7 +30,7 @@ func failWith(err error) lockkeepertest.Hook {
 // A stubSink is a database that accepts every batch or, if unresponsive, blocks until the write is canceled.
 type stubSink struct {
 	unresponsive bool
-	blocksClaim  bool
+	claimTakes   time.Duration
 	scan         time.Duration // of its mapping
 	down         atomic.Bool
 	epochs       *atomic.Int64
@@ -46,22 +46,25 @@ func (s *stubSink) Check(context.Context) error {
 }
 func (s *stubSink) Class(error) Class { return Transient }
 func (s *stubSink) Claim(ctx context.Context, _ string, _ sqlfence.Holder) (Term, error) {
-	if s.blocksClaim {
-		<-ctx.Done()
-		return nil, ctx.Err()
+	if err := sleep(ctx, s.claimTakes); err != nil {
+		return nil, err
 	}
-	return &stubTerm{s, s.epochs.Add(1)}, nil
+	return &stubTerm{stubSink: s, epoch: s.epochs.Add(1), claimErr: ctx.Err}, nil
 }
 
 type stubTerm struct {
 	*stubSink
-	epoch int64
+	epoch    int64
+	claimErr func() error // a custom sink may tie its connection to the context of Claim
 }
 
 func (t *stubTerm) Epoch() int64                            { return t.epoch }
 func (t *stubTerm) RaiseEpoch(context.Context, int64) error { return nil }
 func (t *stubTerm) Write(ctx context.Context, _ int64, rows []Row) error {
 	t.calls.Add(1)
+	if err := t.claimErr(); err != nil {
+		return err
+	}
 	if t.unresponsive {
 		<-ctx.Done()
 		return ctx.Err()
@@ -129,13 +132,33 @@ func TestElectedWorkerReleasesLockIfClaimGetsNoResponse(t *testing.T) {
 		conn, lockConn := newRedisWithDirtyKey(t), lockkeepertest.NewMemory()
 		healthy := &stubSink{epochs: new(atomic.Int64)}
 
-		defer startStubWorker(t, conn, lockConn, &stubSink{blocksClaim: true}, nil)()
+		defer startStubWorker(t, conn, lockConn, &stubSink{claimTakes: time.Hour}, nil)()
 		time.Sleep(time.Second)
 		defer startStubWorker(t, conn, lockConn, healthy, nil)()
 		time.Sleep(job.WriteTimeout + 5*time.Second)
 
 		assert.Equal(t, healthy.wrote.Load(), 1, "the standby must take over")
 	})
+}
+
+func TestClaimTimeoutSparesWorkingSinks(t *testing.T) {
+	t.Parallel()
+	for name, claimTakes := range map[string]time.Duration{
+		"term keeps the context": 0,
+		"every claim is slow":    job.WriteTimeout + 10*time.Second,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				sink := &stubSink{claimTakes: claimTakes, epochs: new(atomic.Int64)}
+
+				defer startStubWorker(t, newRedisWithDirtyKey(t), lockkeepertest.NewMemory(), sink, nil)()
+				time.Sleep(3 * job.WriteTimeout)
+
+				assert.Equal(t, sink.wrote.Load(), 1)
+				assert.Equal(t, sink.epochs.Load(), 1, "the term must outlast the timeout")
+			})
+		})
+	}
 }
 
 func TestUnresponsiveDatabaseDoesNotBlockShutdown(t *testing.T) {
