@@ -302,3 +302,24 @@ func TestRepairRequiresTheJobsDatabase(t *testing.T) {
 		assert.Equal(t, env.Verify(repair)["player"].Same, 1)
 	})
 }
+
+func TestRepairAcceptsReadReplica(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "MariaDB"), flushtest.StartRedis(t))
+	env.SetMarked("player:1", "name", "Ann")
+	env.RunPass()
+	env.StartWorker("production", env.Sink, nil)
+	env.WaitForStatus("the worker is active", hasActiveWorker)
+	replica := copyTo(env, storetest.NewDatabase(t, "MariaDB"))
+	repair := func() error {
+		_, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), replica.Sink, flush.VerifyOptions{Repair: true})
+		return err
+	}
+	assert.ErrorIs(t, repair(), flush.ErrOtherDatabase, "before it replicates")
+
+	// Like replication, a view shows the worker's writes at another location.
+	primary := flushtest.QueryLines(t, env.DB, "SELECT DATABASE()", "")[0]
+	replica.Exec("DROP TABLE lockkeeper_fence", "CREATE VIEW lockkeeper_fence AS SELECT * FROM "+primary+".lockkeeper_fence")
+
+	env.WaitForStatus("the worker answers a challenge in time", func(flush.Status) bool { return repair() == nil })
+}

@@ -32,7 +32,13 @@ func (g *Guard) CheckBinding(ctx context.Context, db Database) error {
 	if err := checkIdentity(control, binding); err != nil {
 		return err
 	}
-	if known := control.Locations(); binding.Location != nil && !known.Admits(*binding.Location) {
+	known := control.Locations()
+	if binding.Location == nil || known.Admits(*binding.Location) {
+		return nil
+	}
+
+	// A read replica can look like a copy, but it receives the active worker's writes.
+	if g.challenge(ctx, db.Store) != challengePassed {
 		return copyError(known, *binding.Location)
 	}
 	return nil

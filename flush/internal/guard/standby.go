@@ -58,7 +58,7 @@ func (g *Guard) ruleOutCopy(
 		return nil
 	}
 
-	result := g.challenge(ctx)
+	result := g.challenge(ctx, g.Database.Store)
 	g.recordChallenge(ctx, control, db, result)
 	if result == challengePassed {
 		return nil
@@ -87,8 +87,8 @@ const (
 )
 
 // challenge distinguishes a replica from a copy. It asks the active worker to write a number to its database,
-// and waits for that number to appear in ours.
-func (g *Guard) challenge(ctx context.Context) challengeResult {
+// and waits for that number to appear in store.
+func (g *Guard) challenge(ctx context.Context, store Store) challengeResult {
 	ctx, cancel := context.WithTimeout(ctx, challengeTimeout)
 	defer cancel()
 	status, err := g.Job.Ledger.ReadStatus(ctx)
@@ -103,18 +103,18 @@ func (g *Guard) challenge(ctx context.Context) challengeResult {
 	if err != nil {
 		return challengeUnanswered
 	}
-	return g.awaitProof(ctx, number)
+	return g.awaitProof(ctx, store, number)
 }
 
 // awaitProof polls our database for a challenge number. Once the worker reports that it has written the
 // number, a replica has maxReplicaLag to receive it.
-func (g *Guard) awaitProof(ctx context.Context, number int64) challengeResult {
+func (g *Guard) awaitProof(ctx context.Context, store Store, number int64) challengeResult {
 	var writtenAt time.Time
 	for {
 		if err := backoff.Sleep(ctx, challengePollInterval, nil); err != nil {
 			return challengeUnanswered
 		}
-		proof, err := g.readProof(ctx, number)
+		proof, err := g.readProof(ctx, store, number)
 		if err != nil {
 			return challengeUnanswered
 		}
@@ -140,8 +140,8 @@ type proofProgress struct {
 }
 
 // readProof looks for a challenge number in our database and in Redis.
-func (g *Guard) readProof(ctx context.Context, number int64) (proofProgress, error) {
-	checkpoint, checkpointErr := g.Database.Store.ReadCheckpoint(ctx, g.Job.Name)
+func (g *Guard) readProof(ctx context.Context, store Store, number int64) (proofProgress, error) {
+	checkpoint, checkpointErr := store.ReadCheckpoint(ctx, g.Job.Name)
 	control, controlErr := g.Job.Ledger.ReadControl(ctx)
 	if err := errors.Join(checkpointErr, controlErr); err != nil {
 		return proofProgress{}, err
