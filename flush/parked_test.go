@@ -74,3 +74,21 @@ func TestDropKeepsDeltasThatArriveAfterEntryWasRead(t *testing.T) {
 		})
 	}
 }
+
+func TestDropIgnoresFailedRetryAfterEntryWasRead(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	env.Do("HSET", "views", "post_1", 1, "post_4", 5)
+	s := env.NewSession()
+	env.RunPassWith(s)
+	confirmed := env.AllParked()
+	env.RetryEntries()
+	env.RunPassWith(s)
+
+	dropped, err := env.NewEngine(env.Conn, nil).DropParked(t.Context(), confirmed...)
+	env.RequireNoError(err)
+	env.RunPassWith(s)
+
+	assert.Equal(t, dropped, 1)
+	env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "0")
+}

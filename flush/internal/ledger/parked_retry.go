@@ -124,10 +124,11 @@ func (l *Ledger) dropConsumed(ctx context.Context, records []Parked) (int, error
 
 	var unchanged []Parked
 	for i, current := range parseAllParked(names, texts) {
-		// The worker periodically writes each summary again, with a new timestamp.
+		// A failed retry or a refreshed summary changes only the time and the attempts. So might a delta, if the
+		// preview of the value is truncated.
 		seen := parseParked(names[i], records[i].Stored)
-		isSameSummary := seen.Unlisted > 0 && seen.Cause == current.Cause
-		if seen.Stored == current.Stored || isSameSummary {
+		isSameValue := seen.Cause == current.Cause && !strings.HasSuffix(seen.Value, "...")
+		if seen.Stored == current.Stored || isSameValue {
 			unchanged = append(unchanged, current)
 		}
 	}
