@@ -130,9 +130,10 @@ func (in *oracleInput) addKinds(s *span, hold oracle.Hold) {
 	}
 }
 
-// refusedFor is how long after a fault a call may still report it: a slow network may delay the
-// answer to a new connection.
-const refusedFor = time.Second
+// refusedFor is how long after a fault a call may still report it. A slow network can delay the rejection of a new
+// connection by a second. rueidis then takes up to another second to close that connection, and returns the error to
+// all calls that have arrived in the meantime (pipe.Close and mux._pipe in rueidis 1.0.80).
+const refusedFor = 2 * time.Second
 
 // answer adds a refusal. It is right only if a fault had taken rights away.
 func (in *oracleInput) answer(call *attempt) {

@@ -360,6 +360,15 @@ func TestOraclesDetectViolations(t *testing.T) {
 			want:   "w4 got \"NOPERM\" for a",
 		},
 		{
+			name: "permission error long after a fault",
+			scenario: validScenario().
+				emit(8200, "w4", 1, event{What: asks, Text: byTry}).
+				emit(8201, "w4", 1, event{What: failed, Text: string(kindUnavailable), Error: "WRONGPASS"}).
+				injectFault(6000, 6180, kindDeleteUser),
+			oracle: "O7 no spurious rejections",
+			want:   "w4 got \"WRONGPASS\" for a",
+		},
+		{
 			name:     "stranded waiter",
 			scenario: newScenario().hold("w1", 1, 10, 20, 100).wait("w2", 1, 15, forever).faultFree(30, 7000),
 			oracle:   "no stranded waiters",
@@ -451,6 +460,10 @@ func TestOraclesAcceptEdgeCases(t *testing.T) {
 			emit(8200, "w4", 1, event{What: asks, Text: byAcquire}).
 			emit(8201, "w4", 1, event{What: failed, Text: string(kindUnavailable), Error: "NOPERM"}).
 			injectFault(8100, 8150, kindDenyScripts),
+		"call joins a rejected connection that is still closing": validScenario().
+			emit(8200, "w4", 1, event{What: asks, Text: byTry}).
+			emit(8310, "w4", 1, event{What: failed, Text: string(kindUnavailable), Error: "WRONGPASS"}).
+			injectFault(7000, 7180, kindDeleteUser),
 		"permission error after a fault that may have run late": validScenario().
 			emit(8200, "w4", 1, event{What: asks, Text: byAcquire}).
 			emit(8201, "w4", 1, event{What: failed, Text: string(kindUnavailable), Error: "NOPERM"}).
