@@ -134,7 +134,7 @@ func preview(text string) string {
 	for end > maxPreviewBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
 		end--
 	}
-	return quoteIfBinary(text[:end]) + "..."
+	return quoteIfBinary(text[:end]) + ledger.TruncationMark
 }
 
 // quoteIfBinary quotes invalid UTF-8, whose bytes JSON encoding would replace.

@@ -17,6 +17,9 @@ import (
 // Parked keys and entries are the job's dead-letter queue. Each has a record in the Keys.Parked hash, which
 // Ack.Park writes. This file reads those records.
 
+// TruncationMark ends a preview in a Cause that lacks the rest of its text.
+const TruncationMark = "..."
+
 // A Cause says why a key, or one of its entries, is parked. Redis keeps it as JSON.
 type Cause struct {
 	Table  string `json:"table,omitempty"` // the name of the mapping

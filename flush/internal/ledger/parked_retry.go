@@ -127,7 +127,7 @@ func (l *Ledger) dropConsumed(ctx context.Context, records []Parked) (int, error
 		// A failed retry or a refreshed summary changes only the time and the attempts. So might a delta, if the
 		// preview of the value is truncated.
 		seen := parseParked(names[i], records[i].Stored)
-		isSameValue := seen.Cause == current.Cause && !strings.HasSuffix(seen.Value, "...")
+		isSameValue := seen.Cause == current.Cause && !strings.HasSuffix(seen.Value, TruncationMark)
 		if seen.Stored == current.Stored || isSameValue {
 			unchanged = append(unchanged, current)
 		}
