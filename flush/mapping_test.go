@@ -172,7 +172,7 @@ func TestPatternsCanContainHashTags(t *testing.T) {
 		"a:{id}}":   "unmatched }",
 		"a}:{id}":   "unmatched }",
 		"a:{{id}":   "unmatched }",
-		"a:{{id}}":  `no part or field "id"`,
+		"a:{{id}}":  `write keys: "a:{id}"`,
 		"{{a}}{id":  "unmatched {",
 		"a:{b{{}id": "letters, digits and underscores",
 	} {

@@ -147,6 +147,10 @@ var exampleID = regexp.MustCompile(`[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdig
 // The placeholder replaces the key's last ID, or is appended if it has none.
 func (p *Pattern) withPlaceholder(name string) (pattern string, hasID bool) {
 	placeholder := "{" + name + "}"
+	if doubled := "{" + placeholder + "}"; strings.Contains(p.Text, doubled) {
+		return strings.Replace(p.Text, doubled, placeholder, 1), true
+	}
+
 	ids := exampleID.FindAllStringIndex(p.Text, -1)
 	if len(ids) == 0 {
 		prefix := strings.TrimSuffix(p.Text, ":"+name)
