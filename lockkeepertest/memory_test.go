@@ -141,7 +141,7 @@ func TestUnknownCommandIsNamed(t *testing.T) {
 	producer, err := flush.NewProducer(lockkeepertest.NewMemory(), "", "job")
 	require.NoError(t, err)
 
-	_, err = producer.Do(t.Context(), "k", "PFADD", "a")
+	_, err = producer.Do(t.Context(), "k", "SETBIT", "7", "1")
 
-	assert.ErrorContains(t, err, "'PFADD': the Redis in memory does not have it")
+	assert.ErrorContains(t, err, "'SETBIT': the Redis in memory does not have it")
 }

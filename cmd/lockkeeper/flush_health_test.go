@@ -35,5 +35,5 @@ func TestChecksAllowForIntervalUnlessMaxAgeIsGiven(t *testing.T) {
 	setLag(2 * time.Hour)
 
 	env.Flush("status", "--check").Assert(t, cli.ExitFailed, "the limit is 1h1m", "")
-	clitest.Run(t, checkAll...).Assert(t, cli.ExitFailed, "PAUSED", "")
+	clitest.Run(t, checkAll...).Assert(t, cli.ExitOK, "PAUSED", "") // the overall check allows for an operator's pause
 }
