@@ -37,6 +37,7 @@ type Lease struct {
 	began core.Instant
 
 	wasContended bool // its call has waited for other holders
+	isLossLogged bool // guarded by the mutex of the client's losses
 
 	// Guarded by the client's mutex.
 	err              error // why the lease ended
@@ -277,7 +278,7 @@ func (l *Lease) loseWithInner(end core.End, hooks hookMode) {
 	}
 
 	if isInUse { // log first, because a hook may block
-		c.logLoss(l.lock.name, err)
+		c.logLoss(l, err)
 	}
 
 	var ended, lost []*Lease
@@ -402,7 +403,7 @@ func (l *Lease) changeEndToLoss(hooks hookMode) error {
 	isUnconfirmed := l.isUnconfirmed
 	c.mu.Unlock()
 	if !isUnconfirmed {
-		c.logLoss(l.lock.name, err)
+		c.logLoss(l, err)
 		l.traceLoss(err, hooks)
 	}
 

@@ -3,7 +3,9 @@ package lockkeeper
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -189,5 +191,29 @@ func TestBlockedLateHookDoesNotStopRenewals(t *testing.T) {
 		assert.NoError(t, lease.Err())
 		assert.Equal(t, gate.Blocked(), 2, "the hook and the warning")
 		assert.GreaterOrEqual(t, <-late, 500*time.Millisecond)
+	})
+}
+
+func TestLossThatSeveralGoroutinesDetectIsLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host, lease, _ := setupSuspendableLease(t)
+		losses := &lease.Client().losses
+		host.suspend(time.Minute)
+
+		// The mutex stops each goroutine between detecting the loss and canceling the lease. synctest.Wait can't wait
+		// for a goroutine that is blocked on a mutex, so yield instead.
+		losses.mu.Lock()
+		var checks sync.WaitGroup
+		for range 100 {
+			checks.Go(func() { assert.ErrorIs(t, lease.Err(), ErrLost) })
+			runtime.Gosched()
+		}
+		losses.mu.Unlock()
+		checks.Wait()
+		synctest.Wait()
+
+		losses.mu.Lock()
+		defer losses.mu.Unlock()
+		assert.Equal(t, losses.count, 1)
 	})
 }

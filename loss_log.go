@@ -20,11 +20,16 @@ type recentLosses struct {
 	last  error
 }
 
-// logLoss warns that a lease was lost. It never waits for the logger.
-func (c *Client) logLoss(name string, cause error) {
+// logLoss warns that a lease was lost, once even if several goroutines detect it. It never waits for the logger.
+func (c *Client) logLoss(l *Lease, cause error) {
 	c.losses.mu.Lock()
 	defer c.losses.mu.Unlock()
 
+	if l.isLossLogged {
+		return
+	}
+
+	l.isLossLogged = true
 	if c.losses.count == 0 {
 		c.tasks.Start(c.summarizeLosses)
 	}
@@ -32,7 +37,7 @@ func (c *Client) logLoss(name string, cause error) {
 	c.losses.count++
 	c.losses.last = cause
 	if c.losses.count <= maxLossWarnings {
-		c.noWaitLog.Warn("lease lost", "name", name, "error", cause)
+		c.noWaitLog.Warn("lease lost", "name", l.lock.name, "error", cause)
 	}
 }
 

@@ -111,7 +111,7 @@ func (l *Lease) beginRelease(ctx context.Context, hooks hookMode) release {
 			r.err = l.lostError(end)
 			l.err = r.err
 			if !l.isUnconfirmed {
-				c.logLoss(l.lock.name, r.err)
+				c.logLoss(l, r.err)
 				defer l.traceLoss(r.err, hooks) // runs after the mutex is unlocked
 			}
 		}
