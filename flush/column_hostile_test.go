@@ -313,7 +313,7 @@ func TestValueLargerThanPacketParksOnlyItsKey(t *testing.T) {
 func testOversizedValue(t *testing.T, env *flushtest.Env) {
 	const maxAllowedPacket = 16 << 20
 	env.SetMarked("bytes=0", "v", "x")
-	env.SetMarked("bytes=2", "v", strings.Repeat("x", maxAllowedPacket+1<<20))
+	env.SetMarked("bytes=2", "v", strings.Repeat("x", 2*maxAllowedPacket))
 	s := env.NewSession()
 
 	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
