@@ -75,6 +75,9 @@ var mysqlFacts = facts{
 	// go-sql-driver/mysql reports this for a value above max_allowed_packet.
 	unsendableMessage: "packet for query is too large",
 
+	// An old connection keeps its limit after the server's is raised, but a retry can use a new one.
+	packetLimitQuery: "SELECT @@global.max_allowed_packet LIMIT 1",
+
 	hasTimeoutsQuery:  mysqlHasTimeoutsQuery,
 	endIgnoresContext: true,
 
@@ -159,9 +162,9 @@ type mysqlSession struct {
 	nonUTCZone    bool   // time_zone is not +00:00
 	limitsRows    bool   // sql_select_limit is set
 	narrowCharset bool   // results are not in utf8mb4
+	maxPacket     int    // max_allowed_packet, or 0 if it is not known
 	prepares      bool   // the driver uses prepared statements instead of interpolating arguments
 	version       string
-	maxPacket     packetLimit
 }
 
 // needsMode reports whether statements must override the session's sql_mode.
@@ -180,11 +183,10 @@ func (s mysqlSession) capacity() capacity {
 		maxArguments     = 65000   // the servers accept 65,535
 		maxBytes         = 1 << 20 // larger statements cost memory and save little time
 	)
-	packet := cmp.Or(int(s.maxPacket), assumedPacket)
+	packet := cmp.Or(s.maxPacket, assumedPacket)
 	return capacity{
 		arguments: min(packet/bytesPerArgument, maxArguments),
 		bytes:     min(packet/escapingMargin, maxBytes),
-		packet:    s.maxPacket,
 	}
 }
 

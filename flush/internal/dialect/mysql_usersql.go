@@ -131,11 +131,7 @@ func locksOnlyNewRows(stmt *usersql.Statement) bool {
 
 func (b *mysqlBinding) runRowByRow(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {
 	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
-	exec := func(ctx context.Context, i int, row, args []any) error {
-		err := r.execStatement(ctx, i, row, args)
-		return b.session.maxPacket.explain(ctx, err, args)
-	}
-	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, exec) })
+	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }
 
 // chooseSettings returns the settings that a user's statement needs and the worker's session lacks: strict mode, and

@@ -209,8 +209,10 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 		args := layout.buildArguments(p, newValue, group, version)
 		text := s.updateWithCaseSQL(p, len(group), newValue)
 
-		if sizeOf(group[0]) > s.session.capacity().bytes {
-			return execLargeRow(ctx, tx, text, args, s.session.maxPacket)
+		// An oversized row is alone in its group. Preparing the statement keeps the driver from interpolating its
+		// values, which escaping could double in size.
+		if sizeOf(group[0]) > maxStatementBytes {
+			return execPrepared(ctx, tx, text, args)
 		}
 		text, args = s.inlineIntegers(text, args)
 		return tx.ExecContext(ctx, text, args...)

@@ -277,6 +277,7 @@ type facts struct {
 	writersQuery      string // lists the open transactions that have written to a table
 	agesQuery         string // selects the age of each table in seconds
 	otherCommitsQuery string // selects a number that changes when another connection commits
+	packetLimitQuery  string // selects the size in bytes of the largest request that the server accepts
 	tablesQuery       string // lists the tables that a mapping can name without a schema
 
 	// How to recognize particular errors.

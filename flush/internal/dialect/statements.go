@@ -134,7 +134,6 @@ func (valueLists) sendRows(
 		appendItem: appendRow,
 		maxItems:   limit.rows(argsPerRow),
 		maxBytes:   limit.bytes,
-		packet:     limit.packet,
 	}
 	return statement.execAll(ctx, tx, rows)
 }
@@ -247,7 +246,6 @@ type groupedStatement struct {
 	finalArgs  []any                        // the arguments that follow those of the items
 	maxItems   int                          // per group
 	maxBytes   int                          // per group
-	packet     packetLimit
 
 	prepared *sql.Stmt // the statement for maxItems items, once execFullGroup has prepared it
 }
@@ -267,13 +265,10 @@ func (s *groupedStatement) execAll(ctx context.Context, tx *sql.Tx, items [][]an
 	hasSeveralFullGroups := len(items) >= 2*s.maxItems
 	return sumGroups(items, s.maxItems, s.maxBytes, func(group [][]any) (sql.Result, error) {
 		args = s.appendGroup(args[:0], group)
-		if sizeOf(group[0]) > s.maxBytes {
-			return execLargeRow(ctx, tx, s.text(1), args, s.packet)
-		}
 		if hasSeveralFullGroups && len(group) == s.maxItems {
 			return s.execFullGroup(ctx, tx, args)
 		}
-		return tx.ExecContext(ctx, s.text(len(group)), args...)
+		return s.execOnce(ctx, tx, group, args)
 	})
 }
 
@@ -298,17 +293,21 @@ func (s *groupedStatement) execFullGroup(ctx context.Context, tx *sql.Tx, args [
 	return s.prepared.ExecContext(ctx, args...)
 }
 
+// execOnce runs the statement for one group, without keeping it for others.
+func (s *groupedStatement) execOnce(ctx context.Context, tx *sql.Tx, group [][]any, args []any) (sql.Result, error) {
+	text := s.text(len(group))
+
+	// A driver that interpolates an oversized item into the SQL could exceed the server's size limit.
+	if len(group) == 1 && sizeOf(group[0]) > maxStatementBytes {
+		return execPrepared(ctx, tx, text, args)
+	}
+	return tx.ExecContext(ctx, text, args...)
+}
+
 func (s *groupedStatement) closePrepared() {
 	if s.prepared != nil {
 		_ = s.prepared.Close() // the transaction's end closes it too
 	}
-}
-
-// execLargeRow runs the statement for a row that is too large to share a group. Preparing it keeps the driver from
-// interpolating the values, which escaping could double in size.
-func execLargeRow(ctx context.Context, tx *sql.Tx, text string, args []any, limit packetLimit) (sql.Result, error) {
-	result, err := execPrepared(ctx, tx, text, args)
-	return result, limit.explain(ctx, err, args)
 }
 
 // maxStatementBytes limits the total size of a statement's arguments. Servers accept 16 MiB by default, and escaping
@@ -319,7 +318,6 @@ const maxStatementBytes = 4 << 20
 type capacity struct {
 	arguments int
 	bytes     int // as sizeOf counts them
-	packet    packetLimit
 }
 
 // rows returns how many rows fit into a statement, given the arguments per row. The result is at least 1.

@@ -214,7 +214,7 @@ func TestStatementsRunRowByRowInOrder(t *testing.T) {
 
 		const insert = "INSERT INTO u (n, s) VALUES (:n, :s)"
 		bad := []any{nil, "long"}
-		if !testing.Short() && db.database.IsMySQL() {
+		if !testing.Short() && db.database.Kind == sqlfence.MariaDB && db.database.BinarySettings {
 			bad = append(bad, strings.Repeat("x", 17<<20)) // beyond max_allowed_packet
 		}
 		for _, s := range bad {

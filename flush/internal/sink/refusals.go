@@ -58,11 +58,14 @@ func (s *SQL) IsTooSlow(err error) bool {
 // failedBeforeCommit reports whether Write rolled back while it was writing the changes.
 func failedBeforeCommit(err error) bool { return errors.As(err, new(rolledBack)) }
 
-// findTableProblem returns an error to report instead of rejection, if r's write failed because a trigger blocks all
-// writes or because it omits a required column. r may be nil.
-func (s *SQL) findTableProblem(ctx context.Context, r *route.Route, rejection error) error {
+// findHiddenCause returns an error to report instead of rejection, if r's write was too large for the server, if a
+// trigger blocks all writes, or if the write omits a required column. r may be nil.
+func (s *SQL) findHiddenCause(ctx context.Context, r *route.Route, changes []batch.Change, rejection error) error {
 	if r == nil {
 		return nil
+	}
+	if s.Tables.MayBeOversized(rejection) {
+		return s.checkWriteSize(ctx, r, changes)
 	}
 	if err := s.Tables.CheckBlockingTrigger(ctx, s.DB, rejection); err != nil {
 		return err
@@ -79,6 +82,30 @@ func (s *SQL) findTableProblem(ctx context.Context, r *route.Route, rejection er
 		return err
 	}
 	return statements.CheckOmittedColumn(ctx, s.DB, rejection)
+}
+
+// checkWriteSize returns a BadRow error if the size of r's rows explains a lost connection.
+func (s *SQL) checkWriteSize(ctx context.Context, r *route.Route, changes []batch.Change) error {
+	sizeOf := dialect.EscapedSize
+	if r.IsCustom() && r.Func == nil {
+		statements, err := s.statementsOf(r)
+		if err != nil {
+			return err
+		}
+		sizeOf = statements.ArgumentSize
+	}
+
+	var total, largest int
+	for _, row := range collectWrite(r, changes).Rows {
+		size := sizeOf(row)
+		total += size
+		largest = max(largest, size)
+	}
+	if len(changes) > 1 {
+		// One statement may have had all the rows. If not, the error only makes the worker split the batch.
+		return s.Tables.CheckPacketSize(ctx, s.DB, total)
+	}
+	return s.Tables.CheckPacketSize(ctx, s.DB, largest)
 }
 
 // HasBadValue reports whether any of the named mapping's rows has a value that its column rejects.
