@@ -75,7 +75,7 @@ var mysqlFacts = facts{
 	// go-sql-driver/mysql reports this for a value above max_allowed_packet.
 	unsendableMessage: "packet for query is too large",
 
-	// An old connection keeps its limit after the server's is raised, but a retry can use a new one.
+	// Read the global value. A session keeps the limit that it started with, but a retry can use a new session.
 	packetLimitQuery: "SELECT @@global.max_allowed_packet LIMIT 1",
 
 	hasTimeoutsQuery:  mysqlHasTimeoutsQuery,
@@ -177,7 +177,6 @@ var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
 // arguments.
 func (s mysqlSession) capacity() capacity {
 	const (
-		assumedPacket    = 1 << 20
 		bytesPerArgument = 128     // well above the 40 bytes that an interpolated argument and its keywords can take
 		escapingMargin   = 4       // values get a quarter of the packet, because escaping can double them
 		maxArguments     = 65000   // the servers accept 65,535

@@ -19,6 +19,9 @@ import (
 // Sizes are checked only after such a failure. The driver may send long arguments in separate packets, so a row can be
 // written although its total exceeds the limit.
 
+// assumedPacket is the packet size in bytes that a server is assumed to accept if its limit hasn't been read.
+const assumedPacket = 1 << 20
+
 // errOversizedRow means that the server closed the connection because of the size of a statement.
 var errOversizedRow = errors.New("the row is too large for max_allowed_packet")
 
@@ -37,12 +40,9 @@ func (db *DB) MayBeOversized(err error) bool {
 // CheckPacketSize returns a BadRow error if the server responds, and its limit is too low for a statement whose values
 // have the given size. Call it only if [DB.MayBeOversized]. q must not be the failed transaction.
 func (db *DB) CheckPacketSize(ctx context.Context, q Queryer, size int) error {
-	const (
-		sqlBytes    = 16 << 10 // an allowance for the statement's text
-		lowestLimit = 1 << 20  // assumed, so that ordinary writes send no extra query during an outage
-	)
-	if size+sqlBytes < lowestLimit {
-		return nil
+	const sqlBytes = 16 << 10 // an allowance for the statement's text
+	if size+sqlBytes < assumedPacket {
+		return nil // ordinary writes need no extra query during an outage
 	}
 
 	var limit int
