@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // AddCheckFlag adds the --check flag for health checks. It is mutually exclusive with the flags named in others.
@@ -22,7 +25,8 @@ func AddCheckFlag(c *cobra.Command, check *bool, others ...string) {
 
 // Verdict prints the result of a health check. If the check failed, it returns an error that exits with ExitFailed.
 func (a *App) Verdict(v monitor.Verdict) error {
-	if err := a.Printf("%s\n", v.Text); err != nil || v.OK {
+	// The result is one line even on a terminal, because some monitoring agents allocate one.
+	if _, err := fmt.Fprintln(a.Stdout, text.Line(v.Text)); err != nil || v.OK {
 		return err
 	}
 

@@ -46,5 +46,5 @@ func (c *Console) NewCollector() *monitor.Collector {
 
 // Remark prints a line on standard error that is not part of the command's result.
 func (c *Console) Remark(format string, args ...any) {
-	_, _ = fmt.Fprintf(c.Stderr, "lockkeeper: %s\n", text.Line(fmt.Sprintf(format, args...)))
+	c.Notef(errorPrefix+"%s\n", text.Line(fmt.Sprintf(format, args...)))
 }

@@ -104,6 +104,9 @@ func ExitCode(err error) int {
 	return ExitFailed
 }
 
+// errorPrefix starts each message on standard error.
+const errorPrefix = "lockkeeper: "
+
 // finish prints err and returns the exit code. With --log-format json, it writes the error as a log record.
 func (a *App) finish(err error) int {
 	defer a.Logs.Close()
@@ -118,9 +121,10 @@ func (a *App) finish(err error) int {
 	case inJSON:
 		a.Log.Error(errorMessage(err), "exit_code", ExitCode(err))
 	case errors.As(err, &file): // each line starts with a position that editors can jump to
-		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was changed\n%s\n", text.Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
+		count := text.Count(len(file.List)+file.More, "error", "errors")
+		_ = Fprintf(a.Logs, errorPrefix+"%s; nothing was changed\n%s\n", count, file.Error())
 	default:
-		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(errorMessage(err)))
+		_ = Fprintf(a.Logs, errorPrefix+"%s\n", errorMessage(err))
 	}
 
 	return ExitCode(err)
@@ -128,5 +132,5 @@ func (a *App) finish(err error) int {
 
 // errorMessage returns the text to print for err, which may quote an argument that was meant for another flag.
 func errorMessage(err error) string {
-	return text.HidePasswords(strings.TrimPrefix(err.Error(), "lockkeeper: "))
+	return text.HidePasswords(strings.TrimPrefix(err.Error(), errorPrefix))
 }

@@ -38,7 +38,7 @@ func TestProgressBarRedrawsOnTerminal(t *testing.T) {
 
 	want := "\r\x1b[Kresync  [####............]   25%  1,500 keys  1,500/s  3.0s\n\x1b[J" +
 		"\x1b[1A\r\x1b[Kresync  [########........]   50%  3,000 keys  1,500/s  2.0s\n\x1b[J" +
-		"\x1b[1A\x1b[J"
+		"\x1b[1A\r\x1b[J"
 	assert.Equal(t, out.String(), want)
 }
 

@@ -1,20 +1,142 @@
 package cli
 
 import (
+	"fmt"
 	"slices"
 	"strings"
-	"unicode"
-
-	"golang.org/x/text/width"
 
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// TableLines formats the rows added by fill as a table, preceded by an empty line.
-func TableLines(fill func(row func(cells ...string))) []string {
+// columnGap separates the columns of a table.
+const columnGap = "  "
+
+// TableLines is Table for an output of unlimited width.
+func TableLines(fill func(row func(cells ...string))) []string { return Layout{}.Table(fill) }
+
+// Table formats the rows added by fill, preceded by an empty line. The first row has the headings. See [Layout.Rows].
+func (l Layout) Table(fill func(row func(cells ...string))) []string {
+	return append([]string{""}, slices.Concat(l.Rows(fill)...)...)
+}
+
+// Rows returns the lines of each row added by fill, starting with the headings. It uses the first form that fits:
+//
+//  1. One line per row
+//  2. The same, without some columns that have only "-" or "0"
+//  3. The same, with the widest column wrapped
+//  4. Records: a block of labeled values for each row, and no lines for the headings
+func (l Layout) Rows(fill func(row func(cells ...string))) [][]string {
 	var rows [][]string
-	fill(func(cells ...string) { rows = append(rows, slices.Clone(cells)) })
-	return append([]string{""}, new(Table).Lines(rows)...)
+	fill(func(cells ...string) {
+		row := make([]string, len(cells))
+		for i, cell := range cells {
+			row[i] = text.Line(cell)
+		}
+
+		rows = append(rows, row)
+	})
+
+	for column := len(rows[0]) - 1; column > 0 && l.overflow(rows) > 0; column-- {
+		hasValue := func(row []string) bool { return !isBlank(row[column]) && row[column] != "0" }
+		if slices.ContainsFunc(rows[1:], hasValue) {
+			continue
+		}
+
+		for i := range rows {
+			rows[i] = slices.Delete(rows[i], column, column+1)
+		}
+	}
+
+	if l.overflow(rows) <= 0 {
+		return slices.Collect(slices.Chunk(new(Table).Lines(rows), 1))
+	}
+
+	if wrapped, ok := l.wrapWidestColumn(rows); ok {
+		return wrapped
+	}
+
+	return l.records(rows)
+}
+
+func isBlank(cell string) bool { return cell == "" || cell == "-" }
+
+// overflow returns by how many columns a table is wider than the terminal.
+func (l Layout) overflow(rows [][]string) int {
+	if !l.IsTerminal() {
+		return 0
+	}
+
+	total := -len(columnGap)
+	for _, width := range Widths(rows) {
+		total += width + len(columnGap)
+	}
+
+	return total - l.Width
+}
+
+// wrapWidestColumn narrows a table to the terminal's width, unless that would make the column unreadable. It never
+// wraps the first column, which names the row.
+func (l Layout) wrapWidestColumn(rows [][]string) (lines [][]string, ok bool) {
+	widths := Widths(rows)
+	widest := slices.Index(widths, slices.Max(widths))
+	widths[widest] -= l.overflow(rows)
+	if widest == 0 || widths[widest] < minColumnWidth {
+		return nil, false
+	}
+
+	table := Table{widths: widths}
+	for _, row := range rows {
+		var parts [][]string
+		cells := slices.Clone(row)
+		for _, part := range wrapProse(row[widest], widths[widest]) {
+			if TextWidth(part) > widths[widest] {
+				return nil, false
+			}
+
+			cells[widest] = part
+			parts = append(parts, cells)
+			cells = make([]string, len(row))
+		}
+
+		lines = append(lines, table.Lines(parts))
+	}
+
+	return lines, true
+}
+
+// records formats each row as a block, like the expanded display of psql.
+func (l Layout) records(rows [][]string) [][]string {
+	labels := slices.Clone(rows[0])
+	width := 0
+	for i := range labels {
+		if i > 0 {
+			labels[i] = "  " + strings.ToLower(labels[i])
+		}
+
+		width = max(width, len(labels[i])+len(columnGap))
+	}
+
+	blocks := make([][]string, 1, len(rows))
+	for i, row := range rows[1:] {
+		var block []string
+		if i > 0 {
+			block = append(block, "")
+		}
+
+		for column, cell := range row {
+			label := fmt.Sprintf("%-*s", width, labels[column])
+			switch {
+			case column == 0: // the name is an argument of other commands
+				block = append(block, l.CodeField(label, cell)...)
+			case !isBlank(cell):
+				block = append(block, l.Field(label, cell)...)
+			}
+		}
+
+		blocks = append(blocks, block)
+	}
+
+	return blocks
 }
 
 // A Table aligns cells in columns. The first batch of rows determines the column widths.
@@ -37,7 +159,7 @@ func (t *Table) Lines(rows [][]string) []string {
 		var line strings.Builder
 		over := 0 // accumulated overflow, in terminal columns
 		for j, cell := range cells {
-			gap := t.widths[j] + 2 - TextWidth(cell) - over
+			gap := t.widths[j] + len(columnGap) - TextWidth(cell) - over
 			over = max(0, 1-gap)
 			line.WriteString(cell + strings.Repeat(" ", max(1, gap)))
 		}
@@ -61,89 +183,4 @@ func Widths(rows [][]string) (widths []int) {
 	}
 
 	return widths
-}
-
-// wrapRow wraps a table row that is wider than the terminal. Continuation lines are aligned with the last column that
-// starts within the first two thirds of the width. Other lines are returned unchanged.
-func wrapRow(row string, width int) []string {
-	var lines []string
-	last := strings.LastIndex(cutEnd(row, 2*width/3), "  ")
-	if last < 0 || strings.TrimLeft(row[:last], " ") == "" {
-		return []string{row}
-	}
-
-	indent := strings.Repeat(" ", TextWidth(row[:last])+2)
-	for least := last + 2; TextWidth(row) > width; least = len(indent) {
-		end := strings.LastIndexByte(cutEnd(row, width+1), ' ')
-		if end <= least { // a word that is too long for any line
-			break
-		}
-
-		lines = append(lines, strings.TrimRight(row[:end], " "))
-		row = indent + strings.TrimLeft(row[end:], " ")
-	}
-
-	return append(lines, row)
-}
-
-// TextWidth returns the width of a text in terminal columns.
-func TextWidth(text string) int {
-	columns := 0
-	for _, r := range text {
-		columns += runeWidth(r)
-	}
-
-	return columns
-}
-
-func runeWidth(r rune) int {
-	switch {
-	case r < 0x300:
-		return 1
-	case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf), r >= 0x1160 && r <= 0x11ff: // accents, joiners, and the rest of a Korean syllable
-		return 0
-	}
-
-	switch width.LookupRune(r).Kind() {
-	case width.EastAsianWide, width.EastAsianFullwidth:
-		return 2
-	}
-
-	return 1
-}
-
-// cutEnd returns the longest prefix of text that fits in the given number of columns.
-func cutEnd(text string, columns int) string {
-	for i, r := range text {
-		if columns -= runeWidth(r); columns < 0 {
-			return text[:i]
-		}
-	}
-
-	return text
-}
-
-// cutBegin returns the longest suffix of text that fits in the given number of columns.
-func cutBegin(text string, columns int) string {
-	over := TextWidth(text) - columns
-	for i, r := range text {
-		if over <= 0 && runeWidth(r) > 0 { // an accent stays with its letter
-			return text[i:]
-		}
-
-		over -= runeWidth(r)
-	}
-
-	return ""
-}
-
-// CutMiddle shortens text to the given width by eliding its middle, because names often differ at the end.
-func CutMiddle(text string, columns int) string {
-	const gap = "..."
-	if TextWidth(text) <= columns {
-		return text
-	}
-
-	head := (columns - len(gap) + 1) / 2
-	return cutEnd(text, head) + gap + cutBegin(text, columns-len(gap)-head)
 }

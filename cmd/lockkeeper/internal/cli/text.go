@@ -20,7 +20,7 @@ import (
 // Indent returns the output of a command as indented lines.
 func Indent(output string) (lines []string) {
 	for line := range strings.Lines(output) {
-		lines = append(lines, "    "+text.Line(strings.TrimRight(line, "\n")))
+		lines = append(lines, codeIndent+text.Line(strings.TrimRight(line, "\n")))
 	}
 
 	return lines
@@ -74,27 +74,23 @@ func EscapeJSON(text []byte) []byte {
 	return escaped
 }
 
-// PrintLines prints human-readable output. On a terminal, it wraps long table rows. It leaves sentences for the
-// terminal to wrap, so that commands in them can be copied intact.
+// PrintLines prints human-readable output. See [Layout.Fit].
 func PrintLines(w io.Writer, lines []string) error {
-	if width := terminalWidth(w); width > 0 {
-		var fitted []string
-		for _, line := range lines {
-			fitted = append(fitted, wrapRow(line, width)...)
-		}
+	return Fprintf(w, "%s\n", strings.Join(lines, "\n"))
+}
 
-		lines = fitted
-	}
-
-	_, err := io.WriteString(w, plainText(strings.Join(lines, "\n"))+"\n")
+// Fprintf prints human-readable text, which may include input from other users. See [Layout.Fit].
+func Fprintf(w io.Writer, format string, args ...any) error {
+	lines := LayoutOf(w).Fit(fmt.Sprintf(format, args...))
+	_, err := io.WriteString(w, strings.Join(lines, "\n"))
 	return err
 }
 
-// Printf prints to standard output. It sanitizes the text, which may include input from other users.
-func (a *App) Printf(format string, args ...any) error {
-	_, err := io.WriteString(a.Stdout, plainText(fmt.Sprintf(format, args...)))
-	return err
-}
+// Printf calls Fprintf for standard output.
+func (a *App) Printf(format string, args ...any) error { return Fprintf(a.Stdout, format, args...) }
+
+// Notef calls Fprintf for standard error, where a failed write can't be reported.
+func (a *App) Notef(format string, args ...any) { _ = Fprintf(a.Stderr, format, args...) }
 
 // FormatTime returns a time for a table, and a dash for the zero time.
 func FormatTime(t time.Time) string {
@@ -103,16 +99,6 @@ func FormatTime(t time.Time) string {
 	}
 
 	return t.UTC().Format(time.RFC3339)
-}
-
-// plainText applies text.Line to each line of output.
-func plainText(output string) string {
-	lines := strings.Split(output, "\n")
-	for i := range lines {
-		lines[i] = text.Line(lines[i])
-	}
-
-	return strings.Join(lines, "\n")
 }
 
 // CLILine returns a redis-cli command line for the user to copy. It includes the server's address, since redis-cli

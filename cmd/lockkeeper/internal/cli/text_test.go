@@ -97,20 +97,6 @@ func TestCLILineTargetsSameServerWithoutPassword(t *testing.T) {
 	}
 }
 
-func TestWrapRowWrapsOnlyTheLastColumn(t *testing.T) {
-	const width = 25
-	for _, tt := range []struct{ row, want string }{
-		{row: "JOB     LAST RUN", want: "JOB     LAST RUN"},
-		{row: "report  failed: there is no such table", want: "report  failed: there is\n        no such table"},
-		{row: "größer  失敗 失敗 失敗 失敗 失敗", want: "größer  失敗 失敗 失敗\n        失敗 失敗"},
-		{row: "see lockkeeper schedule history report", want: "see lockkeeper schedule history report"},
-		{row: "    exit code 1 of a long command line", want: "    exit code 1 of a long command line"},
-		{row: "report  https://example.com/a/long/path", want: "report  https://example.com/a/long/path"},
-	} {
-		assert.Equal(t, strings.Join(wrapRow(tt.row, width), "\n"), tt.want, tt.row)
-	}
-}
-
 // A terminal must not interpret or hide any character, and the value must survive a round trip.
 func TestPrintJSONEscapesControlAndInvisibleCharacters(t *testing.T) {
 	value := map[string]string{"a": "x\u202Ey\u200B\u009B\u007F\U000E0041<é日\n"}

@@ -157,7 +157,8 @@ look (read-only) or act.`,
 				fmt.Fprintf(a.Stderr, "password for %s: %s\n", args[0], secret)
 			}
 
-			return a.Printf("%s\n", line)
+			_, err = fmt.Fprintln(a.Stdout, line) // an entry must not be wrapped
+			return err
 		},
 	}
 	c.Flags().BoolVar(&mayAct, "act", false, "allow the user to perform actions (default: read-only)")
