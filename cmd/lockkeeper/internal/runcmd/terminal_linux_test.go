@@ -72,6 +72,35 @@ func TestRunKeepsSupervisingAfterSIGSTOP(t *testing.T) {
 	assert.False(t, isHeld(t, server, "x"), "run must release the lock")
 }
 
+func TestOnlyTerminationSignalsResumeCommandAfterSIGSTOP(t *testing.T) {
+	t.Parallel()
+	for name, sig := range map[string]syscall.Signal{"SIGINT": syscall.SIGINT, "SIGTERM": syscall.SIGTERM} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t)
+			terminal := clitest.NewTerminal(t, server)
+			const script = `trap : HUP USR1; trap "exit 3" INT TERM; ` + printPID + "; while :; do :; done"
+			terminal.Type("$run x -- sh -c '" + script + "'; echo code=$?\n")
+			pid := readPID(t, terminal)
+			pauseCommand(t, pid)
+			const parentField = 3
+			run, err := strconv.Atoi(strings.Fields(clitest.ReadFile(t, fmt.Sprintf("/proc/%d/stat", pid)))[parentField])
+			require.NoError(t, err)
+
+			require.NoError(t, syscall.Kill(run, syscall.SIGHUP))
+			require.NoError(t, syscall.Kill(run, syscall.SIGUSR1))
+			redistest.WaitFor(t, "both signals are pending, because the command is still stopped", func() bool {
+				pending := fmt.Sprintf("ShdPnd:\t%016x", 1<<(syscall.SIGHUP-1)|1<<(syscall.SIGUSR1-1))
+				return strings.Contains(clitest.ReadFile(t, fmt.Sprintf("/proc/%d/status", pid)), pending)
+			})
+			require.NoError(t, syscall.Kill(run, sig))
+
+			terminal.WaitForOutput("code=3")
+			assert.False(t, isHeld(t, server, "x"), "run must release the lock")
+		})
+	}
+}
+
 func TestCtrlZAndFgResumeCommandAfterSIGSTOP(t *testing.T) {
 	t.Parallel()
 	terminal := clitest.NewTerminal(t, redistest.Start(t))
