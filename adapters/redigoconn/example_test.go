@@ -16,7 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// This example sells an item if it is in stock. The application shares its pool with Lockkeeper.
+// This example sells an item if it is in stock. Lockkeeper has a dedicated pool.
 func Example() {
 	ctx := context.Background()
 	pool := &redis.Pool{
@@ -35,7 +35,7 @@ func Example() {
 	defer locks.Close(ctx)
 
 	err = locks.Mutex("item:7").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
-		conn, err := pool.GetContext(ctx)
+		conn, err := redis.DialContext(ctx, "tcp", os.Getenv("REDIS_ADDR")) // or use your application's pool
 		if err != nil {
 			return err
 		}

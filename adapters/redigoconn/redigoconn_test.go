@@ -62,6 +62,33 @@ func TestReplicas(t *testing.T) {
 	redistest.ReplicaSuite(t, open)
 }
 
+// hideDoContext wraps a pool's connections as many tracing libraries do.
+func hideDoContext(pool *redis.Pool) {
+	dial := pool.Dial
+	pool.Dial = func() (redis.Conn, error) {
+		conn, err := dial()
+		if err != nil {
+			return nil, err
+		}
+		return struct{ redis.ConnWithTimeout }{conn.(redis.ConnWithTimeout)}, nil
+	}
+}
+
+func TestWrapperWithoutDoContextAcquiresLock(t *testing.T) {
+	t.Parallel()
+	pool := connect(t, redistest.Target{Addr: redistest.Start(t).Addr()})
+	hideDoContext(pool)
+	locks, err := lockkeeper.New(newUnpinged(pool), lockkeeper.Config{})
+	require.NoError(t, err)
+	defer locks.Close(t.Context())
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	_, err = locks.Mutex("report").Acquire(ctx)
+
+	assert.NoError(t, err)
+}
+
 // The same suite checks the different ways to set up a pool.
 func TestSuite(t *testing.T) {
 	t.Parallel()
@@ -73,6 +100,7 @@ func TestSuite(t *testing.T) {
 				return redis.DialContext(ctx, "tcp", to.Addr, options(to)...)
 			}
 		},
+		"a wrapper without DoContext": func(p *redis.Pool, _ redistest.Target) { hideDoContext(p) },
 		"a pool of one, with a test": func(p *redis.Pool, _ redistest.Target) {
 			p.MaxActive, p.Wait = 1, true
 			p.TestOnBorrow = func(conn redis.Conn, lastUsed time.Time) error {
