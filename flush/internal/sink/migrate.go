@@ -79,10 +79,8 @@ func (s *SQL) Migrate(ctx context.Context) error {
 }
 
 func (s *SQL) createOwnTables(ctx context.Context) error {
-	if s.probeFence(ctx) != nil {
-		if err := s.Fence.Migrate(ctx); err != nil {
-			return err
-		}
+	if err := s.createFenceTable(ctx); err != nil {
+		return err
 	}
 	if s.Routes.Takes() {
 		if err := s.createTakeTables(ctx); err != nil {
@@ -97,6 +95,37 @@ func (s *SQL) createOwnTables(ctx context.Context) error {
 	return nil
 }
 
+// createFenceTable creates lockkeeper_fence, unless it is already usable.
+func (s *SQL) createFenceTable(ctx context.Context) error {
+	probeErr := s.probeFence(ctx)
+	if probeErr == nil {
+		return nil
+	}
+	err := s.Fence.Migrate(ctx)
+	if err == nil {
+		return nil
+	}
+
+	if s.Tables.LacksPrivilege(s.ErrorCodeOf(probeErr)) { // another user may have created the table
+		return errors.Join(err, s.explainFenceError(ctx, probeErr))
+	}
+	return s.suggestGrant(ctx, "lockkeeper_fence", err)
+}
+
+// suggestGrant adds the remedy to the error of a CREATE TABLE that the user isn't allowed to run. PostgreSQL's own
+// message doesn't say which privilege is missing.
+func (s *SQL) suggestGrant(ctx context.Context, table string, err error) error {
+	if !s.Tables.LacksPrivilege(s.ErrorCodeOf(err)) {
+		return err
+	}
+	grant := s.Tables.FindCreateGrant(ctx, s.DB, table)
+	if grant == "" {
+		return err
+	}
+	return fmt.Errorf("%w\nThe user lacks the CREATE privilege on the schema. Ask an administrator to apply "+
+		"the SQL from flush migrate --print, or to run this in the same database:\n  %s", err, grant)
+}
+
 // createTakeTables creates lockkeeper_taken and lockkeeper_parked, unless they are already usable.
 func (s *SQL) createTakeTables(ctx context.Context) error {
 	probe := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.ErrorCodeOf) }
@@ -106,7 +135,8 @@ func (s *SQL) createTakeTables(ctx context.Context) error {
 
 	for _, ddl := range s.Tables.CreateTaken() {
 		if err := s.create(ctx, ddl, probe); err != nil {
-			return errors.Join(err, probe()) // also say why the tables aren't usable as they are
+			err = errors.Join(err, probe()) // also say why the tables aren't usable as they are
+			return s.suggestGrant(ctx, "lockkeeper_taken", err)
 		}
 	}
 	return nil
@@ -119,7 +149,7 @@ func (s *SQL) createMappedTables(ctx context.Context) error {
 			continue
 		}
 		if err := s.create(ctx, s.CreateTable(r), probe); err != nil {
-			return fmt.Errorf("flush: create the table %s: %w", r.Table.Name, err)
+			return fmt.Errorf("flush: create the table %s: %w", r.Table.Name, s.suggestGrant(ctx, r.Table.Name, err))
 		}
 	}
 	return nil

@@ -1,7 +1,10 @@
 package sink_test
 
 import (
+	"crypto/rand"
+	"database/sql"
 	"errors"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -103,4 +106,72 @@ func TestMigrateDetectsMissingPrimaryKey(t *testing.T) {
 			env.RequireNoError(env.Sink.Migrate(t.Context()))
 		}
 	}, flushtest.LogQueue())
+}
+
+// PostgreSQL 15 no longer lets every user create tables in the public schema: see "Migration to Version 15" in its
+// release notes.
+func TestMigrateSuggestsGrantThatWorks(t *testing.T) {
+	t.Parallel()
+	inSchema := flushtest.Players()
+	inSchema.Table = "Game.player"
+	queue := flush.Mapping{
+		Keys: "lines", Source: flush.Lists, Take: true, Table: "log", Create: true,
+		Columns: []flush.Column{{Name: "line", Type: flush.Text}},
+	}
+
+	for _, tt := range []struct {
+		name     string
+		mapping  flush.Mapping
+		hasFence bool
+		want     string
+	}{
+		{name: "empty database", mapping: queue, want: "GRANT CREATE ON SCHEMA public TO "},
+		{name: "first take mapping", mapping: queue, hasFence: true, want: "GRANT CREATE ON SCHEMA public TO "},
+		{name: "another schema", mapping: inSchema, hasFence: true, want: `GRANT USAGE, CREATE ON SCHEMA "Game" TO `},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			admin, sink := openAsOrdinaryUser(t, tt.mapping)
+			storetest.Exec(t, admin, `CREATE SCHEMA "Game"`)
+			if tt.hasFence {
+				createFence, _, _ := strings.Cut(sink.Migration(), ";")
+				storetest.Exec(t, admin, createFence+"; GRANT ALL ON lockkeeper_fence TO PUBLIC")
+			}
+
+			err := sink.Migrate(t.Context())
+
+			require.ErrorContains(t, err, tt.want)
+			lines := strings.Split(err.Error(), "\n")
+			storetest.Exec(t, admin, lines[len(lines)-1])
+			assert.NoError(t, sink.Migrate(t.Context()))
+		})
+	}
+}
+
+func TestMigrateAsksForAccessToExistingTables(t *testing.T) {
+	t.Parallel()
+	admin, sink := openAsOrdinaryUser(t, flushtest.Players())
+	storetest.Exec(t, admin, sink.Migration())
+
+	err := sink.Migrate(t.Context())
+
+	require.ErrorContains(t, err, "SELECT, INSERT and UPDATE on lockkeeper_fence")
+	assert.NotContains(t, err.Error(), "GRANT CREATE")
+}
+
+// openAsOrdinaryUser returns a sink for a new PostgreSQL database, in which its user has no privileges.
+func openAsOrdinaryUser(t *testing.T, mapping flush.Mapping) (admin *sql.DB, sink *flush.SQL) {
+	t.Helper()
+	database := storetest.NewDatabase(t, "PostgreSQL")
+	admin = database.Open(t)
+	role := "app-" + rand.Text() // needs quoting
+	storetest.Exec(t, admin, `CREATE ROLE "`+role+`" LOGIN`)
+	storetest.Exec(t, admin, "REVOKE CREATE ON SCHEMA public FROM PUBLIC") // for older servers
+
+	u, err := url.Parse(database.URL)
+	require.NoError(t, err)
+	u.User = url.User(role)
+	db := storetest.Database{Kind: database.Kind, URL: u.String()}.Open(t)
+	sink, err = flush.NewSQL(db, database.Kind, []flush.Mapping{mapping})
+	require.NoError(t, err)
+	return admin, sink
 }
