@@ -125,6 +125,8 @@ func parseRedis(urls []string) (*target, error) {
 	switch {
 	case strings.HasPrefix(text, "$"):
 		return nil, Usagef("the Redis URL is an unexpanded variable; pass its value instead (in a shell, use double quotes)")
+	case strings.HasPrefix(text, `"`), strings.HasPrefix(text, "'"):
+		return nil, Usagef("the Redis URL begins with a quote; remove the quotes around it (docker --env-file keeps them)")
 	case topology == "":
 		return nil, Usagef("the Redis URL must begin with redis://, rediss:// (TLS), unix://, redis-sentinel:// or redis-cluster://, as in %s", defaultRedis)
 	case strings.Contains(rest, "://"), topology == OneServer && strings.Contains(rest[strings.LastIndexByte(rest, '@')+1:], ","):

@@ -79,6 +79,20 @@ func TestUnescapedPasswordIsNotTakenForTheAddress(t *testing.T) {
 	}
 }
 
+func TestQuotedURLIsExplained(t *testing.T) {
+	for name, url := range map[string]string{
+		"double quotes": `"redis://:secret@db"`,
+		"single quotes": `'redis-cluster://:secret@a,b'`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := parseRedis([]string{url})
+
+			require.ErrorContains(t, err, "remove the quotes")
+			assert.NotContains(t, err.Error(), "secret")
+		})
+	}
+}
+
 func TestTrailingNewlineIsNotPartOfPassword(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(file, []byte("from a file\r\n"), 0o600))

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -28,6 +29,18 @@ func TestServeStartsWithoutRedisAndBecomesReady(t *testing.T) {
 	page.WaitForResponse("/metrics", http.StatusOK, "lockkeeper_redis_up 1")
 
 	assert.Equal(t, page.Process.SignalAndWait(syscall.SIGINT), cli.ExitOK, "after Ctrl-C")
+}
+
+func TestServeWarnsIfHostIsURL(t *testing.T) {
+	t.Parallel()
+	hosts := "https://ann:secret@locks.example.com:8443/status,web-1:7575,[::1]:7575"
+
+	page := clitest.Serve(t, redistest.Start(t).URL(), "--host", hosts)
+
+	log := page.Process.Stderr()
+	assert.Contains(t, log, `use="--host locks.example.com:8443"`)
+	assert.Equal(t, strings.Count(log, "a URL has no effect"), 1, log)
+	assert.NotContains(t, log, "secret")
 }
 
 // The server picks up a renewed certificate without a restart, and refuses to start with an invalid one.
