@@ -147,6 +147,24 @@ func TestRunForwardsEnvironmentStreamsAndExitCode(t *testing.T) {
 	assert.False(t, isHeld(t, server, "x"), "every run must release the lock")
 }
 
+func TestRunSuggestsFixForCRLFScript(t *testing.T) {
+	server := redistest.Start(t)
+	for name, shebang := range map[string]string{"direct": "#!/bin/sh", "through env": "#!/usr/bin/env sh"} {
+		t.Run(name, func(t *testing.T) {
+			script := clitest.WriteFile(t, "ann's job.sh", shebang+"\r\necho done\r\n")
+			require.NoError(t, os.Chmod(script, 0o700))
+			args := []string{"run", "--redis", server.URL(), "x", "--", script}
+
+			failed := clitest.Run(t, args...)
+
+			failed.Assert(t, exitNotFound, "", "CRLF")
+			_, fix, _ := strings.Cut(failed.Stderr, "convert it with: ")
+			require.NoError(t, exec.Command("sh", "-c", fix).Run(), fix)
+			clitest.Run(t, args...).Assert(t, 0, "done\n", "")
+		})
+	}
+}
+
 func TestRunSkipsCommandIfLockIsHeld(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)

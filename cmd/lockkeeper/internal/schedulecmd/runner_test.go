@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
@@ -45,4 +46,21 @@ func TestCheckWarnsOfMissingCommas(t *testing.T) {
 	file := clitest.WriteFile(t, "s.yaml", "schedule: s\njobs: [{name: a, every: 1h, run: [echo hello]}]")
 
 	clitest.Run(t, "schedule", "check", "-f", file).Assert(t, cli.ExitOK, "separate the arguments with commas", "")
+}
+
+func TestFailedRunNamesMissingInterpreter(t *testing.T) {
+	server := redistest.Start(t)
+	script := clitest.WriteFile(t, "job.sh", "#!/nowhere/bash\n")
+	require.NoError(t, os.Chmod(script, 0o700))
+
+	for setting, command := range map[string]string{"run": "[" + script + "]", "shell": script} {
+		t.Run(setting, func(t *testing.T) {
+			file := clitest.WriteFile(t, "s.yaml",
+				fmt.Sprintf("schedule: %s\njobs: [{name: a, every: 1s, %[1]s: %s}]", setting, command))
+
+			scheduler := clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
+
+			scheduler.WaitForLog("job.sh needs the interpreter")
+		})
+	}
 }
