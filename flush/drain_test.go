@@ -116,6 +116,46 @@ func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 	env.AssertRows("SELECT min(value) FROM score", "2")
 }
 
+// The hash changes after the worker has read its first page, so only a second read finds the change.
+func TestObserverDrainWaitsForAllPagesOfAKey(t *testing.T) {
+	t.Parallel()
+	const fields = 3000
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
+		Key: flushtest.Columns("game int64", "id int64"), Columns: flushtest.Columns("value int64"),
+	})
+	setAll := func(value int) {
+		env.DoMany(fields, func(id int) []any { return []any{"HSET", "scores:1", id, value} })
+		env.Do("SADD", env.Keys().Changed, "scores:1")
+	}
+	setAll(1)
+	var hasRead atomic.Bool
+	blocked, unblock := context.WithCancel(t.Context())
+	defer unblock()
+	env.StartWorker("a", env.Sink, func(c *flush.Config) {
+		c.Batch = 100
+		c.Trace.Read = func(int) {
+			hasRead.Store(true)
+			<-blocked.Done()
+		}
+	})
+	env.WaitFor("the worker has read a page", hasRead.Load)
+	setAll(2)
+	observer, err := flush.NewObserver(env.Conn, "", flushtest.JobName, "score")
+	require.NoError(t, err)
+
+	drain, err := observer.BeginDrain(t.Context())
+	require.NoError(t, err)
+	unblock()
+	env.WaitFor("the drain ends", func() bool {
+		left, err := drain.Remaining(t.Context())
+		require.NoError(t, err)
+		return left.Keys == 0
+	})
+
+	env.AssertRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 2"))
+}
+
 func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{

@@ -32,6 +32,7 @@ type goJob struct {
 	server *redistest.Server
 	db     *sql.DB
 	engine *flush.Engine
+	stop   func() // stops the worker
 	log    clitest.SyncBuffer
 	flags  []string // those that select the job's Redis and prefix
 }
@@ -67,8 +68,13 @@ func startGoJob(t *testing.T, name, prefix string) *goJob {
 	j.server.Do(t, "INCRBY", "views:7", "3")
 	j.server.Do(t, "HSET", "player:1", "points", "50")
 	var worker sync.WaitGroup
-	worker.Go(func() { _ = j.engine.Run(t.Context(), locks) })
-	t.Cleanup(worker.Wait)
+	ctx, cancel := context.WithCancel(t.Context())
+	worker.Go(func() { _ = j.engine.Run(ctx, locks) })
+	j.stop = func() {
+		cancel()
+		worker.Wait()
+	}
+	t.Cleanup(j.stop)
 	j.awaitValue("SELECT views FROM articles", 1003)
 	j.awaitValue("SELECT count(*) FROM player", 1)
 	return j
@@ -220,6 +226,59 @@ func TestGoJobIsPausedByName(t *testing.T) {
 	j.run("flush", "pause", "blog", "--reason", "x", "--table", "typo").Assert(t, cli.ExitUsage, "", "available mappings: counter, player")
 }
 
+func TestGoJobIsDrainedByName(t *testing.T) {
+	t.Parallel()
+	j := startGoJob(t, "blog", "shop:")
+	tx, err := j.db.BeginTx(t.Context(), nil) // blocks the worker's writes
+	require.NoError(t, err)
+	defer tx.Rollback()
+	j.server.Do(t, "MSET", "views:7", "4", "views:404", "1")
+	j.server.Do(t, "HSET", "player:1", "points", "60")
+
+	j.run("flush", "drain", "blog", "--timeout", "1s").Assert(t, cli.ExitTimeout, "", "not drained within 1s")
+	require.NoError(t, tx.Rollback())
+	drained := j.run("flush", "drain", "blog", "--timeout", "1m")
+
+	drained.Assert(t, cli.ExitOK, "blog is drained", "")
+	assert.Equal(t, storetest.QueryValue[int](t, j.db, "SELECT views FROM articles"), 1007)
+	assert.Equal(t, storetest.QueryValue[int](t, j.db, "SELECT points FROM player"), 60)
+	j.paste(drained.Stdout, "flush parked ls").Assert(t, cli.ExitOK, "views:404", "")
+}
+
+func TestDrainByNameFailsIfWaitingWouldNotHelp(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		obstruct func(*goJob)
+		want     string
+	}{
+		"no worker": {obstruct: func(j *goJob) { j.stop() }, want: "no worker is active"},
+		"paused job": {
+			obstruct: func(j *goJob) { j.run("flush", "pause", "blog", "--reason", "migration") },
+			want:     "blog is paused",
+		},
+		"paused mapping": {
+			obstruct: func(j *goJob) { j.run("flush", "pause", "blog", "--reason", "migration", "--table", "articles") },
+			want:     "counter is paused",
+		},
+		"halted job": {
+			obstruct: func(j *goJob) {
+				j.server.Do(j.t, "FLUSHALL")
+				j.awaitOutput("REDIS EMPTIED", "flush", "status", "blog")
+			},
+			want: "flush resume --accept-empty",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			j := startGoJob(t, "blog", "shop:")
+			tt.obstruct(j)
+			j.server.Do(t, "INCR", "views:7")
+
+			j.run("flush", "drain", "blog", "--timeout", "1m").Assert(t, cli.ExitFailed, "", tt.want)
+		})
+	}
+}
+
 func TestBadJobNameIsRejected(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -234,6 +293,7 @@ func TestBadJobNameIsRejected(t *testing.T) {
 		"invalid name":      {args: []string{"status", "{a}"}, want: "{a}"},
 		"no key name":       {args: []string{"parked", "show", "typo"}, want: "missing key name"},
 		"status of unknown": {args: []string{"status", "typo"}, want: "check --redis and --prefix"},
+		"drain of unknown":  {args: []string{"drain", "typo"}, want: "not found"},
 		"pause of unknown":  {args: []string{"pause", "typo", "--reason", "x"}, want: "not found"},
 		"resume of unknown": {args: []string{"resume", "typo", "--accept-empty"}, want: "not found"},
 		"parked of unknown": {args: []string{"parked", "ls", "typo"}, want: "not found"},
