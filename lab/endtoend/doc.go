@@ -1,5 +1,5 @@
 // Package endtoend tests Lockkeeper the way a Go service uses it: through the public API, with default settings and a
-// pool from sql.Open. It is in lab so that lib/pq and mattn/go-sqlite3 don't become dependencies of the library.
+// pool from sql.Open. It is in lab so that GORM, sqlx and the extra drivers don't become dependencies of the library.
 //
 // The service runs a flush job and a schedule in child processes. The test plays the rest of the application: it
 // writes to Redis, holds row locks, kills a process, and checks the tables with plain SQL. The service and the
