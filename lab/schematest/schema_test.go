@@ -81,7 +81,7 @@ func complete(text string) string {
 
 func TestMistakesAreRejected(t *testing.T) {
 	flush := complete("- {keys: k, table: t, absent: null, each: {value: json}, scan: {every: 1m30s, deletes: 5%}, " +
-		"key: {id: int64}, columns: {n: {type: 'decimal(9,2)', merge: max}}}")
+		"except: [k1], key: {id: int64}, columns: {n: {type: 'decimal(9,2)', merge: max}}}")
 	schedule := complete("- {name: report, every: 1h, run: [sleep, 1], catch_up: 2h, retries: 1, retry_pause: 1s}")
 	for _, tt := range []struct{ name, valid, old, mistake string }{
 		{name: "unknown flush setting", valid: flush, old: "mappings:", mistake: "intervall: 1s\nmappings:"},
@@ -89,6 +89,9 @@ func TestMistakesAreRejected(t *testing.T) {
 		{name: "unknown each setting", valid: flush, old: "value:", mistake: "values:"},
 		{name: "unknown scan setting", valid: flush, old: "deletes:", mistake: "delete:"},
 		{name: "unknown column setting", valid: flush, old: "merge:", mistake: "merges:"},
+		{name: "except without a list", valid: flush, old: "[k1]", mistake: "k1"},
+		{name: "empty except", valid: flush, old: "[k1]", mistake: "[]"},
+		{name: "duplicate exception", valid: flush, old: "[k1]", mistake: "[k1, k1]"},
 		{name: "unknown type", valid: flush, old: "int64", mistake: "integer"},
 		{name: "merge in a key column", valid: flush, old: "int64", mistake: "{type: int64, merge: max}"},
 		{name: "key without a type", valid: flush, old: "{id: int64}", mistake: "id"},

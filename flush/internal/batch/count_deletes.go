@@ -116,9 +116,14 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 		return nil, err
 	}
 
-	// A key that was deleted after the last scan still has its digest.
+	// A key that was deleted after the last scan still has its digest. So does one that a config edit has since
+	// excepted or given to another mapping, but its rows stay.
 	err = j.Ledger.EachDigest(ctx, reader.Name, func(scanned, _ []string) error {
-		keys = append(keys, scanned...)
+		for _, key := range scanned {
+			if owner, _ := j.Routes.Match(key); owner == reader {
+				keys = append(keys, key)
+			}
+		}
 		return nil
 	})
 	if err != nil {

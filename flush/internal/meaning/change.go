@@ -47,6 +47,10 @@ func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason 
 // isRoutedTo reports whether r gets a Redis key. Several patterns may match the key, but it goes to only one family:
 // a group of mappings that share their Redis keys.
 func isRoutedTo(r *route.Route, redisKey string, routes route.Routes) bool {
+	if r.Excepts(redisKey) {
+		// The example views:1 stands for all keys of views:{id}, even if that one key is excepted.
+		return redisKey == exampleOf(r.Mapper.Keys)
+	}
 	owner, _ := routes.Match(redisKey)
 	return owner != nil && slices.Contains(owner.Family, r)
 }

@@ -60,6 +60,9 @@ func (t *tableLoader) parentKeyOf(row []any) []any { return row[:t.route.Table.P
 // belongsToMapping reports whether the mapping could have written a unit's rows. A table may hold other rows too.
 func (t *tableLoader) belongsToMapping(u *unit) bool {
 	firstRow := u.stored[0]
+	if t.route.ExceptsRow(t.parentKeyOf(firstRow)) {
+		return false
+	}
 	if u.isItem() && !t.representsEntry(firstRow) {
 		return false
 	}

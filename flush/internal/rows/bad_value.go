@@ -26,6 +26,9 @@ func rejectf(format string, args ...any) *BadValue {
 	return &BadValue{Reason: fmt.Sprintf(format, args...)}
 }
 
+// exceptHint ends the reason for rejecting the name of a Redis key, such as uv:total for the pattern uv:{day}.
+const exceptHint = "; list unrelated keys under except"
+
 // Refuse returns a BadValue for the column's field.
 func (c *Column) Refuse(cause error) *BadValue {
 	return &BadValue{Column: c.Name, Reason: fmt.Sprintf("field %q: %s", c.Field, cause)}

@@ -29,7 +29,7 @@ func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
 
 		converted, err := c.Type.Key(parts[c.index])
 		if err != nil {
-			return nil, &BadValue{Column: c.Name, Reason: fmt.Sprintf("part {%s}: %s", c.Field, err)}
+			return nil, &BadValue{Column: c.Name, Reason: fmt.Sprintf("part {%s}: %s", c.Field, err) + exceptHint}
 		}
 		owner[i] = converted
 	}

@@ -25,7 +25,7 @@ func (s *SQL) CountRows(ctx context.Context, r *route.Route, enough int) (int, e
 		}
 		for _, key := range page {
 			// If the mapping puts constants in the primary key prefix, rows with other values there aren't its own.
-			if r.Mapper.MayOwn(key) {
+			if r.Mapper.MayOwn(key) && !r.ExceptsRow(key) {
 				count++
 			}
 		}

@@ -55,6 +55,19 @@ func TestCheckDescribesConfig(t *testing.T) {
 	result.Assert(t, cli.ExitOK, "a missing key is parked", "")
 }
 
+func TestCheckListsExceptions(t *testing.T) {
+	t.Parallel()
+	file := clitest.WriteFile(t, "uv.yaml", `job: j
+mappings:
+  - {keys: "uv:{day}", except: ["uv:total", "uv:tmp-{x}"], table: uv, key: {day: date}, columns: {n: int64}}
+`)
+
+	result := clitest.Run(t, "flush", "check", "-f", file)
+
+	result.Assert(t, cli.ExitOK, `except "uv:total"`, "")
+	assert.Contains(t, result.Stdout, `except "uv:tmp-{x}"`)
+}
+
 func TestMigrateCreatesAndValidatesTables(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
