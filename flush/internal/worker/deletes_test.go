@@ -1,8 +1,11 @@
 package worker_test
 
 import (
+	"errors"
+	"sync"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
@@ -26,4 +29,43 @@ func TestDeleteThatPausesItsMappingIsAppliedAfterResume(t *testing.T) {
 	env.Resume("cart")
 	env.PassUntilFlushed(session)
 	env.AssertRows(flushtest.SelectCarts, "2 pear 4")
+}
+
+func TestBatchInFlightKeepsRowsImportedAfterPause(t *testing.T) {
+	t.Parallel()
+	for name, table := range map[string]string{"paused job": "", "paused mapping": "cart"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			carts := flushtest.Carts()
+			carts.Follow = false // a scan would mark the key again
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), carts)
+			operator := env.NewEngine(env.Conn, nil)
+			conn := flushtest.NewHookConn(env)
+			session := env.Begin(env.NewEngine(conn, nil))
+			env.SetMarked("cart:1", "apple", "3", "fig", "1")
+			env.PassUntilFlushed(session)
+
+			env.DoMarked("cart:1", "HDEL", "fig")
+			pauseAndImport := sync.OnceFunc(func() {
+				env.RequireNoError(operator.Pause(t.Context(), flush.Pause{Table: table, Reason: "import"}))
+				env.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'pear', 4)")
+			})
+			conn.After = func(step flushtest.Step) error {
+				if step == flushtest.StepRead {
+					pauseAndImport()
+				}
+				return nil
+			}
+			if _, err := session.Pass(t.Context()); !errors.Is(err, flush.ErrPaused) {
+				env.RequireNoError(err)
+			}
+			env.AssertRows(flushtest.SelectCarts, "1 apple 3;1 fig 1;1 pear 4")
+
+			// The removal is only postponed.
+			env.Do("HSET", "cart:1", "pear", "4")
+			env.Resume(table)
+			env.PassUntilFlushed(session)
+			env.AssertRows(flushtest.SelectCarts, "1 apple 3;1 pear 4")
+		})
+	}
 }
