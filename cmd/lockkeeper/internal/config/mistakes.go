@@ -33,11 +33,16 @@ var fullWidthColon = mistake{
 	"unexpected full-width colon (：); use an ASCII colon and a space instead",
 }
 
+// bareOperator matches a list up to an unquoted item that begins with a shell operator, as in [date, >, log].
+const bareOperator = `\s+\[(?:[^\]"']|"[^"]*"|'[^']*')*?,\s*(>>?|\|\|?|&&)`
+
 // unreadable lists mistakes that cause YAML syntax errors.
 var unreadable = []mistake{
 	{regexp.MustCompile("^```"), "unexpected Markdown code fence; remove this line"},
 	{regexp.MustCompile(`^ *\t`), "YAML can't be indented with tabs; use spaces"},
 	{regexp.MustCompile(`^[-\s]*cron:\s+([*@][^#]*?)\s*(?:#.*)?$`), `cron: an expression that begins with * or @ must be quoted: "$1"`},
+	{regexp.MustCompile(`\brun:` + bareOperator), `run: $1 needs a shell; replace "run" with "shell", and write the command as one string`},
+	{regexp.MustCompile(`\bon_failure:` + bareOperator), `on_failure: $1 needs a shell; write [sh, -c, "COMMAND"]`},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+[*&!@` + "`" + `]`), "$1: a value that begins with * & ! @ or ` must be quoted"},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+(?:(\{)[^}]*\}|(\[)[^\[\]]*\])\s*[^\s#]`), "$1: a value that begins with $2$3 must be quoted"},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+("[^"]*"|'[^']*')\s*[^\s#]`), "$1: unexpected text after the closing quote; quote the whole value, or put it in a block under \"$1: |\""},

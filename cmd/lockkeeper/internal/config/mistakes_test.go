@@ -18,6 +18,8 @@ func TestParseScheduleExplainsCommonMistakes(t *testing.T) {
 			want: `6:11: cron: an expression that begins with * or @ must be quoted: "* 2 * * *"`},
 		{text: job + "    cron: @daily # at night",
 			want: `6:11: cron: an expression that begins with * or @ must be quoted: "@daily"`},
+		{text: job + "    run: [date, >, log]", want: `run: > needs a shell; replace "run" with "shell"`},
+		{text: job + "    on_failure: [date, |, wc]", want: "on_failure: | needs a shell"},
 		{text: job + "\tevery: 5m", want: "6:1: YAML can't be indented with tabs; use spaces"},
 		{text: job + "  \tevery: 5m", want: "6:3: YAML can't be indented with tabs; use spaces"},
 		{text: job + "    every: “5m”", want: `6:12: YAML doesn't treat “ as a quote; use " instead`},
@@ -129,5 +131,27 @@ mappings:
 		_, err := Parse([]byte(file+`tll: "a, b：c" # d, e：f`), "x")
 
 		assert.ErrorContains(t, err, `unknown key "tll"`)
+	})
+}
+
+func TestMappingSettingAmongColumns(t *testing.T) {
+	const mapping = "job: j\nmappings:\n  - keys: likes:{id}\n    source: set\n    table: posts\n    write: update\n" +
+		"    key: {id: int64}\n"
+	for name, columns := range map[string]string{
+		"under a column":   "{likes: {type: int64, count: true}}",
+		"next to a column": "{likes: int64, count: true}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := Parse([]byte(mapping+"    columns: "+columns), "x")
+
+			assert.ErrorContains(t, err, "count is a setting of the mapping")
+			assert.NotContains(t, fmt.Sprint(err), "\n", "other errors would be misleading")
+		})
+	}
+
+	t.Run("column named count", func(t *testing.T) {
+		_, err := Parse([]byte(mapping+"    count: true\n    missing: zero\n    columns: {count: int64}"), "x")
+
+		assert.NoError(t, err)
 	})
 }
