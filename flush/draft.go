@@ -24,6 +24,7 @@ type DraftOptions struct {
 	Dialect sqlfence.Dialect
 
 	Command string // the start of suggested commands; defaults to "lockkeeper flush init"
+	Width   int    // of the terminal that shows the result, which selects a narrower layout; 0 for a file
 }
 
 // Draft implements "lockkeeper flush init". It samples the Redis keys and inspects the table, without modifying
@@ -44,6 +45,7 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 		Group:   o.Group,
 		As:      draft.Meaning(o.As),
 		Command: o.Command,
+		Width:   o.Width,
 	}
 
 	var db *draft.Database

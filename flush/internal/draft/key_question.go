@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // askForKey asks the user to choose the row key by running init again with named placeholders, as in
@@ -28,10 +27,12 @@ func askForKey(f facts, keyLine line[rowKey]) *refusal {
 
 	cause := refuse("%s\nUnique keys of the table: %s", keyLine.question, describeUniqueIndexes(f.table))
 	// If the table has no row for each member, as with likes:7 and posts, it may have a column for their number.
-	hasMembers := f.source == rows.Set || f.source == rows.SortedSet
-	if hasMembers && len(keyLine.options) == 0 {
+	if f.hasMembers() && len(keyLine.options) == 0 {
+		if advice := suggestCount(f.Request, f.selection, f.table); advice != nil && !f.As.takes() {
+			return advice
+		}
 		cause.reason += "\nTo store the number of members, write a mapping with count: true " +
-			"(see docs/guides/flush.md#like-counts). Otherwise:"
+			"(see " + countGuide + "). Otherwise:"
 	}
 	// In a list or stream, each entry may be a row of its own instead of a delta.
 	if f.As == Increments && f.isSequence() {

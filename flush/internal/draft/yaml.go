@@ -21,6 +21,7 @@ const (
 // A yamlWriter accumulates YAML. User data must pass through scalar or quote first.
 type yamlWriter struct {
 	strings.Builder
+	width     int      // of the terminal, or 0
 	questions []string // the questions printed so far, which the command repeats in its error
 }
 
@@ -78,10 +79,15 @@ func (w *yamlWriter) writeComment(indent, text string) {
 }
 
 func (w *yamlWriter) writeWrapped(indent, prose string) {
+	width := lineWidth
+	if w.width > 0 {
+		width = min(width, w.width-1)
+	}
+
 	current := indent + "#"
 	for word := range strings.SplitSeq(prose, " ") {
 		// Don't break after a colon, so that a setting such as "write: upsert" stays on one line.
-		if len(current)+len(word) > lineWidth && !strings.HasSuffix(current, ":") {
+		if len(current)+len(word) > width && !strings.HasSuffix(current, ":") {
 			w.writeLine(current, "")
 			current = indent + "#  "
 		}

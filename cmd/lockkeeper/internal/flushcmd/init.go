@@ -115,6 +115,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	server.WarnIfClusterNode(ctx, a)
 
 	f.Command = draftCommand(a, f, target)
+	f.Width = cli.LayoutOf(a.Stdout).Width
 	table, mappings, err := flush.Draft(ctx, server.Conn, f.DraftOptions)
 	if errors.Is(err, lockkeeper.ErrUnavailable) {
 		return server.Explain(err)
@@ -129,8 +130,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	}
 
 	if f.Keys == "" {
-		_, err := io.WriteString(a.Stdout, mappings)
-		return err
+		return a.Printf("%s", mappings)
 	}
 
 	questions := err
@@ -188,15 +188,59 @@ func printIncompleteFile(a *cli.App, yaml string, reason error) error {
 // printFile prints the file, and repeats its warnings on standard error because the file is usually redirected.
 func printFile(a *cli.App, yaml string) error {
 	if warnings := warningInFile.FindAllString(yaml, -1); warnings != nil {
-		fmt.Fprintf(a.Stderr, "Review these warnings before you run the config file:\n%s", strings.Join(warnings, ""))
+		list := strings.Join(warnings, "")
+		if cli.LayoutOf(a.Stderr).IsTerminal() {
+			list = uncomment.Replace(list)
+		}
+
+		a.Notef("Review these warnings before you run the config file:\n%s", list)
 	}
 
-	_, err := io.WriteString(a.Stdout, yaml)
+	_, err := io.WriteString(a.Stdout, wrapComments(cli.LayoutOf(a.Stdout), yaml))
 	return err
+}
+
+// commentedLine captures a line's setting, which may be commented out, and the text of its last comment.
+var commentedLine = regexp.MustCompile(`^((?:[^"]|"(?:\\.|[^"\\])*")*  |)# (.*)$`)
+
+// wrapComments fits a file's comments to a terminal. The result is the same YAML, and its commands stay whole.
+func wrapComments(layout cli.Layout, yaml string) string {
+	if !layout.IsTerminal() {
+		return yaml
+	}
+
+	const minRoom = 24
+	var lines []string
+	for line := range strings.SplitSeq(yaml, "\n") {
+		match := commentedLine.FindStringSubmatch(line)
+		isCommand := strings.Contains(line, "#   ") && strings.Contains(line, " lockkeeper flush ")
+		if match == nil || isCommand || cli.TextWidth(line) <= layout.Width {
+			lines = append(lines, line)
+			continue
+		}
+
+		setting, comment := match[1], match[2]
+		if layout.Width-cli.TextWidth(setting) < minRoom {
+			lines = append(lines, strings.TrimRight(setting, " "))
+			setting = "        "
+		}
+
+		parts := cli.Wrap(comment, max(minRoom, layout.Width-cli.TextWidth(setting))-len("# "))
+		for i := range parts {
+			parts[i] = "# " + parts[i]
+		}
+
+		lines = append(lines, cli.Hang(setting, parts)...)
+	}
+
+	return strings.Join(lines, "\n")
 }
 
 // warningInFile matches a WARNING comment and its continuation lines.
 var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
+
+// uncomment turns such comments into paragraphs that can be wrapped again. A command keeps its own line.
+var uncomment = strings.NewReplacer("\n    #     ", "\n    ", "\n    #   ", " ", "    # WARNING", "  WARNING")
 
 const notReady = `# NOT READY: replace each FILL_IN. The comments below it explain the options.
 # To leave a column unmapped, delete its line.

@@ -323,3 +323,30 @@ func TestAdviceForParkedKeysWorks(t *testing.T) {
 		fixture.assertRows(fmt.Sprintf("SELECT id, substr(v, 1, 10) FROM t%d", i), "1 "+tt.want)
 	}
 }
+
+func TestInitSuggestsCountForSets(t *testing.T) {
+	t.Parallel()
+	fixture := application{
+		tables: articles + "; ALTER TABLE articles ADD user_id integer",
+		keys:   "SADD likes:7 ann bob; SADD fans:7 ann; SADD user:7:likes x; SADD likes_8 cy; EXPIRE likes_8 3600",
+	}.install(t, newSQLite(t))
+	run := func(args string) clitest.Result {
+		return fixture.runInit(strings.Fields("--table articles --keys " + args)...)
+	}
+
+	for _, tt := range []struct{ name, args, want string }{
+		{name: "unknown column", args: "fans:*", want: "columns: {FILL_IN: int64}"},
+		{name: "chosen column", args: "fans:* --as totals --column likes", want: "columns: {likes: int64}"},
+		{name: "ID of another table", args: "user:*:likes", want: "key: {FILL_IN: int64}"},
+		{name: "expiring sets", args: "likes_*", want: "missing: keep"},
+	} {
+		t.Run(tt.name, func(t *testing.T) { run(tt.args).Assert(t, cli.ExitUsage, "", tt.want) })
+	}
+
+	result := run("likes:*")
+	require.Contains(t, result.Stderr, "To store their sizes, use:\n\n")
+	assert.NotContains(t, result.Stderr, "take:")
+
+	mapping := strings.Split(result.Stderr, "\n\n")[1]
+	fixture.runWithConfig("plan", "job: likes\nmappings:\n"+mapping).Assert(t, cli.ExitOK, "likes: 10 -> 2", "")
+}

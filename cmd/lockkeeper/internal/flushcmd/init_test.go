@@ -198,3 +198,24 @@ func TestInitSamplesEveryClusterNode(t *testing.T) {
 	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...)).
 		Assert(t, cli.ExitOK, "player:*  hash  150", "")
 }
+
+func TestInitWrapsOnlyComments(t *testing.T) {
+	t.Parallel()
+	const (
+		quoted  = `  - keys: "a \"  # that is part of the pattern:{id}"`
+		command = "#   lockkeeper flush plan -f FILE --redis redis://db"
+	)
+	for _, tt := range []struct{ name, line, want string }{
+		{name: "quoted number sign", line: quoted, want: quoted},
+		{name: "command", line: command, want: command},
+		{name: "short setting", line: "take: true  # removes flushed values from Redis",
+			want: "take: true  # removes flushed values\n            # from Redis"},
+		{name: "long setting", line: "views: {type: int64, merge: max}  # only increases",
+			want: "views: {type: int64, merge: max}\n        # only increases"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, wrapComments(cli.Layout{Width: 40}, tt.line), tt.want)
+			assert.Equal(t, wrapComments(cli.Layout{}, tt.line), tt.line)
+		})
+	}
+}
