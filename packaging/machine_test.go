@@ -93,8 +93,7 @@ func newMachine(t *testing.T) *machine {
 		}
 		pairs = append(pairs, "redis.example.com 6379", "127.0.0.1 "+strconv.Itoa(m.redis.Port()))
 		for _, folder := range []string{
-			"/etc/bash_completion.d", "/etc/lockkeeper", "/etc/systemd/system", "/opt/", "/usr/bin/report",
-			"/usr/bin/backup", "/usr/local/",
+			"/etc/bash_completion.d", "/etc/lockkeeper", "/etc/systemd/system", "/opt/", "/usr/bin/backup", "/usr/local/",
 		} {
 			pairs = append(pairs, folder, root+folder)
 		}
@@ -104,9 +103,6 @@ func newMachine(t *testing.T) *machine {
 	m.database = database
 
 	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
-	for _, path := range []string{"/usr/bin/report", "/usr/bin/backup", "/opt/report/run.sh"} {
-		m.writeScript(m.localize.Replace(path), "echo reported")
-	}
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
 		require.NoError(t, os.MkdirAll(m.localize.Replace(folder), 0o755))
 	}
