@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,16 @@ import (
 // advance during a request.
 type outageConn struct {
 	*goredisconn.Conn
-	isDown atomic.Bool
+	isDown    atomic.Bool
+	scanDelay time.Duration // simulates a large keyspace
+}
+
+func (c *outageConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+	select {
+	case <-time.After(c.scanDelay):
+	case <-ctx.Done():
+	}
+	return c.Conn.Scan(ctx, match)
 }
 
 func (c *outageConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {

@@ -32,15 +32,23 @@ const maxIndexedLocks = 1000
 // scans use at most 5% of its time.
 const cooldownPerKey = 20 * time.Microsecond
 
+// If the ACL denies DBSIZE, the delay is a multiple of the scan's duration. It is capped because that duration includes
+// network latency and stalls.
+const (
+	fallbackCooldownFactor = 20
+	maxFallbackCooldown    = time.Minute
+)
+
 // readIndex builds an index with an incremental scan, which doesn't block the server.
-func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
-	scanner, ok := locks.Conn().(lockkeeper.Scanner)
+func (c *Collector) readIndex(ctx context.Context) (*index, error) {
+	scanner, ok := c.locks.Conn().(lockkeeper.Scanner)
 	if !ok {
 		return nil, errors.New("this Redis client can't list keys")
 	}
 
 	x := &index{schedules: make(map[string][]string), flushes: make(map[string][]string)}
-	prefix := locks.Prefix()
+	prefix := c.locks.Prefix()
+	began := time.Now()
 	for key, err := range script.Scan(ctx, scanner, "*"+script.EscapeGlob(prefix)+"*") {
 		if err != nil {
 			return nil, err
@@ -56,8 +64,8 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 		}
 	}
 
-	x.cooldown = time.Minute // fallback if the ACL denies DBSIZE
-	if n, err := locks.Conn().Eval(ctx, "return redis.call('DBSIZE')", nil, nil); err == nil {
+	x.cooldown = min(fallbackCooldownFactor*time.Since(began), maxFallbackCooldown)
+	if n, err := c.locks.Conn().Eval(ctx, "return redis.call('DBSIZE')", nil, nil); err == nil {
 		x.cooldown = time.Duration(script.Number(n)) * cooldownPerKey
 	}
 
