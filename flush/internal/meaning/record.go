@@ -112,6 +112,7 @@ func (m *Meaning) clearSafeSettings() {
 	m.OnlyUpdates = false
 	m.Inserts = nil
 	m.IgnoresOrder = false
+	m.IsCount = false
 	m.ScanDelay = 0
 }
 
