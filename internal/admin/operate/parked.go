@@ -9,11 +9,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A ParkedFilter selects parked records by at most one of its fields. The zero value selects all of them.
+// A ParkedFilter selects parked records by at most one of Names, Table and InDoubt. The zero value selects all.
 type ParkedFilter struct {
 	Names   []string // the name of a Redis key that isn't parked as a whole selects its entries
 	Table   string   // a mapping's name or table
 	InDoubt bool     // see flush.Parked.MayBeWritten
+
+	// Exact means that Names come from a listing, which may be outdated. A name then never selects a Redis key's
+	// entries, and a retry skips in-doubt entries.
+	Exact bool
 }
 
 // ParkedCounts summarizes parked records. The counts are approximate if the dead-letter queue changes during the scan.
@@ -81,7 +85,7 @@ func keepOldest(records []flush.Parked, limit int) []flush.Parked {
 // IsParked reports whether a name selects any record. See ParkedFilter.Names.
 func (f *Flush) IsParked(ctx context.Context, name string) (bool, error) {
 	found := false
-	err := f.scanParkedNames(ctx, []string{name}, func(flush.Parked) bool {
+	err := f.scanParkedNames(ctx, ParkedFilter{Names: []string{name}}, func(flush.Parked) bool {
 		found = true
 		return false
 	})
@@ -92,7 +96,7 @@ func (f *Flush) IsParked(ctx context.Context, name string) (bool, error) {
 // scanParked is EachParked for the records that match a filter.
 func (f *Flush) scanParked(ctx context.Context, filter ParkedFilter, visit func(flush.Parked) bool) error {
 	if len(filter.Names) > 0 {
-		return f.scanParkedNames(ctx, filter.Names, visit)
+		return f.scanParkedNames(ctx, filter, visit)
 	}
 
 	var mappings []string
@@ -113,10 +117,10 @@ func (f *Flush) scanParked(ctx context.Context, filter ParkedFilter, visit func(
 	})
 }
 
-// scanParkedNames visits the records with the given names. It treats the remaining names as Redis keys, and scans for
-// their entries.
-func (f *Flush) scanParkedNames(ctx context.Context, names []string, visit func(flush.Parked) bool) error {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
+// scanParkedNames visits the records with the filter's names. Unless the filter is exact, it treats the remaining names
+// as Redis keys, and scans for their entries.
+func (f *Flush) scanParkedNames(ctx context.Context, filter ParkedFilter, visit func(flush.Parked) bool) error {
+	names := slices.Compact(slices.Sorted(slices.Values(filter.Names)))
 	records, err := f.GetParked(ctx, names...)
 	if err != nil {
 		return err
@@ -130,7 +134,7 @@ func (f *Flush) scanParkedNames(ctx context.Context, names []string, visit func(
 		}
 	}
 
-	if len(records) == len(names) {
+	if filter.Exact || len(records) == len(names) {
 		return nil
 	}
 

@@ -37,6 +37,19 @@ func TestReadOnlyUserSeesMappings(t *testing.T) {
 	clitest.Serve(t, url).WaitForResponse("/", http.StatusOK, "player:{id} → player")
 }
 
+func TestCountMappingIsShownAsCount(t *testing.T) {
+	t.Parallel()
+	const fans = `  - {keys: "fans:{id}", source: set, count: true, missing: keep, ` +
+		"table: fans, create: true, key: {id: int64}, columns: {value: int64}}"
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(fans)
+	clitest.Start(t, nil, env.Args("run")...).WaitForLog("term began")
+
+	page := clitest.Serve(t, env.Server.URL())
+
+	page.WaitForResponse("/flush/players", http.StatusOK, ">count<small>")
+	page.WaitForResponse("/api/v1/flush/players", http.StatusOK, `"table":"fans","count":true`)
+}
+
 func TestCrontabJobsShowTheirLines(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
