@@ -49,6 +49,7 @@ func TestPagesEscapeUserText(t *testing.T) {
 		sources []string // of the text that the page must show
 	}{
 		"overview":     {page: s.open("/"), sources: []string{"lock", "holder", "worker", "pause"}},
+		"filter":       {page: s.open("/?q=" + markup("filter")), sources: []string{"filter"}},
 		"locks":        {page: s.open("/locks"), sources: []string{"lock", "holder"}},
 		"lock":         {page: lockPage, sources: []string{"lock", "holder"}},
 		"confirmation": {page: lockPage.press("Break...", 1), sources: []string{"lock", "holder"}},

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -64,6 +65,13 @@ func newTarget(pattern string, names ...string) target {
 	}
 
 	return target{strings.Join(parts, "/"), query}
+}
+
+// with returns a copy of t in which the given query parameters are set.
+func (t target) with(parameters url.Values) target {
+	t.Query = maps.Clone(t.Query)
+	maps.Copy(t.Query, parameters)
+	return t
 }
 
 func (t target) String() string {

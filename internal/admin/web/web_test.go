@@ -184,6 +184,19 @@ func TestPagesAvoidMisleadingLabels(t *testing.T) {
 	}
 }
 
+func TestFlushJobsArePagedOnlyOnTheDashboard(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	for i := range 60 {
+		s.redis.Do(t, "SET", "lockkeeper:flush:{job"+strconv.Itoa(i)+"}:epoch", "1")
+	}
+
+	second := s.open("/?flush_page=2").requireText("51–60 of 60 jobs", "50 more: list the jobs that need attention")
+
+	assert.Equal(t, strings.Count(second.body, `<tr id="flush-`), 10)
+	assert.Equal(t, strings.Count(s.open("/api/v1/status?flush_page=2&q=job1").body, `{"job":`), 60)
+}
+
 func TestPageShowsAdvice(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)

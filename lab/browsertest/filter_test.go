@@ -1,0 +1,69 @@
+package browsertest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+)
+
+// listsJobs is a condition for waitUntil: the page has count rows of jobs, starting with the given names.
+func listsJobs(count int, first ...string) string {
+	const script = `((names) => names.length === %d && names.slice(0, %d).join() === %q)(
+		[...document.querySelectorAll("tr[id^=job-] th a, tr[id^=flush-] th a")].map((a) => a.innerText))`
+	return fmt.Sprintf(script, count, len(first), strings.Join(first, ","))
+}
+
+func TestThousandJobsCanBeFilteredAndPaged(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	var config strings.Builder
+	config.WriteString("schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '0 0 29 2 *', shell: exit 3}\n")
+	for i := range 999 {
+		fmt.Fprintf(&config, "  - {name: export-%03d, cron: '0 0 29 2 *', shell: exit 0}\n", i)
+	}
+	file := startNightly(t, redis, config.String())
+	runBinary(t, "schedule", "trigger", "-f", file, "--redis", redis.URL(), "report", "--wait")
+	startFlush(t, redis, 1)
+	dashboard := binarytest.Serve(t, redis.URL())
+
+	perform(t, tab, emulatePhone(), chromedp.Navigate(dashboard.URL))
+	waitForText(t, tab, "1–50 of 1,000 jobs")
+	waitUntil(t, tab, "the failed job is first, and the flush job is listed", listsJobs(51, "report", "export-000"))
+	waitUntil(t, tab, "the page fits a phone", fitsPhone)
+	click(t, tab, "a[rel=next]")
+	waitUntil(t, tab, "the second page follows", listsJobs(51, "export-049"))
+
+	// A refresh doesn't interrupt typing.
+	waitForRefresh := func() {
+		waitUntil(t, tab, "the clock is cleared", `!(document.getElementById("clock").textContent = "")`)
+		waitUntil(t, tab, "the page refreshes", `document.getElementById("clock").textContent !== ""`)
+	}
+	useElement(t, tab, `document.getElementById("q")`, "focus")
+	perform(t, tab, chromedp.KeyEvent("Export"))
+	waitForRefresh()
+	perform(t, tab, chromedp.KeyEvent("-7"+kb.Enter))
+	waitForText(t, tab, "1–50 of 100 jobs")
+	click(t, tab, "a[rel=next]")
+	waitForText(t, tab, "51–100 of 100 jobs")
+	waitForRefresh()
+	waitUntil(t, tab, "the filter survives the refresh", listsJobs(50, "export-750"))
+	waitUntil(t, tab, "the URL has the filter", `location.search === "?page=2&q=Export-7"`)
+	waitForText(t, tab, "RUN FAILED")
+
+	for _, path := range []string{"/", "/schedules/nightly"} {
+		perform(t, tab, chromedp.Navigate(dashboard.URL+path))
+		click(t, tab, "#attention")
+		pressButton(t, tab, "Filter")
+		waitUntil(t, tab, "only the failed job is listed", listsJobs(1, "report"))
+		waitUntil(t, tab, "the box stays checked", `document.getElementById("attention").checked`)
+
+		click(t, tab, "#filter a")
+		waitForText(t, tab, "1–50 of 1,000 jobs")
+	}
+}
