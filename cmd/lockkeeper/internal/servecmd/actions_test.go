@@ -35,6 +35,26 @@ func documentedPermissions(t *testing.T) (reads, acts []string) {
 	return strings.Fields(line[1]), strings.Fields(more[1] + " " + more[2])
 }
 
+// createActingUser creates a Redis user with the documented permissions for actions, and returns its URL.
+func createActingUser(t *testing.T, server *redistest.Server) string {
+	t.Helper()
+	reads, acts := documentedPermissions(t)
+	commands := slices.DeleteFunc(reads, func(permission string) bool { return permission[0] != '+' })
+	return clitest.CreateUser(t, server, slices.Concat(clitest.MinimalPermissions(t), commands, acts)...)
+}
+
+// assertNothingDenied checks the ACL log, which also has the denials that the dashboard works around. It ignores the
+// CLIENT commands that go-redis sends when it connects.
+func assertNothingDenied(t *testing.T, server *redistest.Server) {
+	t.Helper()
+	for _, entry := range server.Do(t, "ACL", "LOG").([]any) {
+		fields := entry.([]any)
+		object := fields[slices.Index(fields, any("object"))+1].(string)
+		isRedis6Probe := object == "set" && redistest.IsRedis6(t) // documented separately
+		assert.True(t, strings.HasPrefix(object, "client") || isRedis6Probe, "the documented ACL lacks", object)
+	}
+}
+
 // Each action behaves like the command of the same name.
 func TestActionsReportResultsAndAreRecorded(t *testing.T) {
 	t.Parallel()
@@ -52,11 +72,17 @@ func TestActionsReportResultsAndAreRecorded(t *testing.T) {
 	lease, err := env.Locks.Mutex("orders:7").Try(clitest.Context(t))
 	require.NoError(t, err)
 	fence := lease.Fence().String()
+	_, err = env.Locks.Semaphore("exports", 2).Try(clitest.Context(t))
+	require.NoError(t, err)
+	flushEnv.Server.Do(t, "HSET", "lockkeeper:other", "51355f03-7a1c-4d0e-9b6a-0c2f4e8d1a77:57", "1") // a Redisson lock
 
-	reads, acts := documentedPermissions(t)
+	reads, _ := documentedPermissions(t)
 	readOnly := clitest.Serve(t, clitest.CreateUser(t, flushEnv.Server, reads...))
 	for _, path := range []string{
 		"/", "/schedules/nightly/report", "/flush/players", "/locks", "/locks/orders:7", "/api/v1/actions", "/metrics",
+		"/schedules/nightly", "/locks/exports", "/locks/other", "/locks?foreign=true&match=lockkeeper:*",
+		"/readyz", "/check/lock/orders:7", "/api/v1/status", "/api/v1/locks", "/api/v1/flush/players/parked",
+		"/api/v1/schedules/nightly/jobs/report/runs",
 	} {
 		status, body := readOnly.Request(http.MethodGet, path, nil, nil)
 		assert.Equal(t, status, http.StatusOK, path)
@@ -64,10 +90,9 @@ func TestActionsReportResultsAndAreRecorded(t *testing.T) {
 		assert.NotContains(t, body, "<button>Run now", path)
 	}
 	_ = readOnly.Process.Cmd.Process.Kill()
+	assertNothingDenied(t, flushEnv.Server)
 
-	commands := slices.DeleteFunc(reads, func(permission string) bool { return permission[0] != '+' })
-	permissions := slices.Concat(clitest.MinimalPermissions(t), commands, acts)
-	page := clitest.Serve(t, clitest.CreateUser(t, flushEnv.Server, permissions...), "--users", env.Users).As(ann)
+	page := clitest.Serve(t, createActingUser(t, flushEnv.Server), "--users", env.Users).As(ann)
 	const job, players, orders = "schedules/nightly/jobs/report/", "flush/players/", "locks/orders:7/break"
 	why := url.Values{"reason": {"a <test>"}}
 
@@ -118,6 +143,7 @@ func TestActionsReportResultsAndAreRecorded(t *testing.T) {
 	assert.True(t, strings.HasPrefix(broke.Result, "orders:7 was revoked from"), broke.Result)
 	assert.False(t, broke.At.IsZero(), "the action must have a timestamp")
 	page.Process.WaitForLog(`msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
+	assertNothingDenied(t, flushEnv.Server)
 }
 
 func TestUnauthorizedAndCrossSiteRequestsChangeNothing(t *testing.T) {

@@ -51,7 +51,8 @@ func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	env.Server.Do(t, "HSET", "views", "post_2", "1")
 	clitest.Start(t, nil, env.Args("run")...).WaitForLog("key parked")
 
-	page := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
+	users := clitest.WriteFile(t, "users.txt", binarytest.UsersText)
+	page := clitest.Serve(t, createActingUser(t, env.Server), "--users", users).As(ann)
 	page.WaitForResponse("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
 	page.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
 
@@ -60,4 +61,11 @@ func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	page.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
 	page.WaitForResponse("/api/v1/flush/players/retry", http.StatusOK, warning)
 	page.AssertAction(http.StatusOK, warning, "flush/players/retry", nil)
+	assertNothingDenied(t, env.Server)
+
+	page.Process.Stop()
+	reads, _ := documentedPermissions(t)
+	readOnly := clitest.Serve(t, clitest.CreateUser(t, env.Server, reads...))
+	readOnly.WaitForResponse("/flush/players", http.StatusOK, "A retry may overwrite newer values")
+	assertNothingDenied(t, env.Server)
 }
