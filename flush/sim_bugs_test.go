@@ -273,7 +273,7 @@ var scriptPatches = map[injectedBug][]scriptPatch{
 	},
 	ackIgnoresVersion:    {{script: "ack", old: "(versions[i] or '') ~= versionRead", new: "false"}},
 	deferIgnoresVersion:  {{script: "hold", old: "== versionRead", new: ""}},
-	onlyScanStoresDigest: {{script: "written", old: "for i = FIRST_DIGEST, #ARGV", new: "for i = FIRST_DIGEST, 0"}},
+	onlyScanStoresDigest: {{script: "written", old: "(version or '') == versionRead", new: "false"}},
 	scanTrustsMark:       {{script: "digest", old: "version and UNCONFIRMED .. scanned or scanned", new: "scanned"}},
 
 	noNewestCheck:  {{script: "take", old: "if not knowsNewest then", new: "if false then"}},

@@ -30,14 +30,14 @@ local marker = newMarker(dirtyKey, versionsKey, clockKey)
 local deleted = redis.call('SPOP', deletedKey, chunkSize)
 for _, key in ipairs(deleted) do
   redis.call('SREM', changedKey, key)
-  writeMark(marker, key, BY_APPLICATION, chooseOperation(key, true))
+  addMark(marker, key, BY_APPLICATION, chooseOperation(key, true))
 end
 
 -- Updates get at least half a chunk, so that deletes can't starve them.
 local changed = redis.call('SPOP', changedKey, math.max(chunkSize - #deleted, math.ceil(chunkSize / 2)))
 for _, key in ipairs(changed) do
   local wasInDeletedSet = redis.call('SREM', deletedKey, key) == 1
-  writeMark(marker, key, BY_APPLICATION, chooseOperation(key, wasInDeletedSet))
+  addMark(marker, key, BY_APPLICATION, chooseOperation(key, wasInDeletedSet))
 end
-saveClock(marker)
+saveMarks(marker)
 return marker.marked

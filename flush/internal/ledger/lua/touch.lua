@@ -18,21 +18,23 @@ local FIRST_LOCAL_KEY = 5 -- the remaining KEYS are data keys, and ARGV has an o
 -- include: marks.lua
 
 local marker = newMarker(dirtyKey, versionsKey, clockKey)
+local newVersions = {} -- by data key, because a request can name one twice
+local deleted = {}
 
 local function markKey(key, exists, operation)
   local isForced = operation == 'u' or operation == 'd'
   local needsKey = operation == 'U'
   local applies = isForced or exists == needsKey
 
-  local version = redis.call('HGET', versionsKey, key)
+  local version = newVersions[key] or redis.call('HGET', versionsKey, key)
   if version then
     local sinceUs = string.match(version, '^%d+') or 0
     redis.call('ZADD', dirtyKey, 'NX', sinceUs, key)
   elseif applies and not redis.call('ZSCORE', dirtyKey, key) then -- a key can be dirty without a version
-    renewMark(marker, key, BY_WORKER .. (exists and 'U' or string.upper(operation)))
+    newVersions[key] = addMark(marker, key, BY_WORKER, exists and 'U' or string.upper(operation))
   end
   if applies and operation == 'D' then
-    redis.call('HDEL', digestsKey, key)
+    deleted[#deleted + 1] = key
   end
 end
 
@@ -45,5 +47,9 @@ else
     markKey(ARGV[i], ARGV[i + 1] == '1', ARGV[i + 2])
   end
 end
-saveClock(marker)
+saveMarks(marker)
+-- Remove the digests last. If marking fails, a scan can still find out that these keys are gone.
+if #deleted > 0 then
+  redis.call('HDEL', digestsKey, unpack(deleted))
+end
 return marker.marked
