@@ -98,7 +98,7 @@ func TestSlowPartsReportFigures(t *testing.T) {
 		`\| sql queue \| updated_at( \| [0-9.,]+){4} \|`,
 		`searched( \| [0-9.,]+){3} \|`,
 		`20 mappings( \| [0-9.,]+){3} \|`,
-		`\| tracking( \| [0-9.,]+){5} \|`, // the delay with follow
+		`\| tracking( \| [0-9.,]+){6} \|`, // the delay with follow
 	} {
 		assertMatches(t, out.String(), want)
 	}

@@ -45,8 +45,10 @@ func (b *bench) measureFollow(ctx context.Context) error {
 
 	db := b.preferred(sqlfence.Postgres)
 	b.section("Delay with follow", "A writer changes random hashes and marks nothing. Plain SQL watches one write in %d in %s, every %s. "+
+		"Redis's CPU time includes the writer's commands. "+
 		"The commands while nothing changes are those of the busiest server, with those inside scripts.", writesPerTick, db.Kind, writeEvery)
-	b.head("llrrrrr", "Redis", "method", "keys", "writes/s", "change to row: p50, s", "p99, s", "commands/s while nothing changes")
+	b.head("llrrrrrr", "Redis", "method", "keys", "writes/s", "change to row: p50, s", "p99, s",
+		"Redis CPU per row, µs", "commands/s while nothing changes")
 	for i, keys := range []int{b.rows, b.rows / 4} {
 		if err := b.followOn(ctx, db, both[i], keys); err != nil {
 			return fmt.Errorf("%s: %w", both[i].name, err)
@@ -99,6 +101,11 @@ type probe struct {
 
 // measureDelays changes random keys once each, and watches the row of one write in each pipeline.
 func (b *bench) measureDelays(ctx context.Context, a *application, method string) error {
+	cpuBefore, err := a.cpu(ctx)
+	if err != nil {
+		return err
+	}
+
 	keys := rand.Perm(len(a.editions))[:min(maxWrites, len(a.editions))]
 	probes, wrote := make(chan probe, len(keys)), make(chan error, 1)
 	var took time.Duration
@@ -118,13 +125,19 @@ func (b *bench) measureDelays(ctx context.Context, a *application, method string
 		return err
 	}
 
+	cpuAfter, err := a.cpu(ctx)
+	if err != nil {
+		return err
+	}
+	microsPerRow := float64((cpuAfter - cpuBefore).Microseconds()) / float64(len(keys))
+
 	idle, err := b.countIdleCommands(ctx, a.servers)
 	if err != nil {
 		return err
 	}
 
 	b.row(a.name, method, rig.Thousands(len(a.editions)), rig.Thousands(float64(len(keys))/took.Seconds()), rig.FormatNumber(rig.Percentile(delays, 50).Seconds(), 2),
-		rig.FormatNumber(rig.Percentile(delays, 99).Seconds(), 2), rig.Thousands(idle))
+		rig.FormatNumber(rig.Percentile(delays, 99).Seconds(), 2), rig.FormatNumber(microsPerRow, 1), rig.Thousands(idle))
 	return nil
 }
 
