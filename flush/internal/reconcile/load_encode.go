@@ -49,6 +49,10 @@ func (t *tableLoader) firstUnit(page [][]any) *unit {
 	// CompareKeys ignores the cells of a row that come after the parent key.
 	rowCount := 1
 	for rowCount < len(page) && rows.CompareKeys(parent, page[rowCount]) == 0 {
+		// All unreadable values compare as equal, so an excepted row could otherwise hide an unloadable one.
+		if t.route.ExceptsRow(parent) != t.route.ExceptsRow(page[rowCount]) {
+			break
+		}
 		rowCount++
 	}
 	key.Parent = parent
