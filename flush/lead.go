@@ -62,7 +62,12 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	if isExpected && !source.IsRefusal(err) {
 		level = slog.LevelInfo
 	}
-	e.job.Log.Log(ctx, level, "term ended", "epoch", session.Epoch(), "error", err)
+	attrs := []slog.Attr{slog.Any("epoch", session.Epoch())}
+	isCleanStop := shutDown && errors.Is(err, context.Cause(ctx)) && !errors.Is(err, lockkeeper.ErrLost)
+	if !isCleanStop {
+		attrs = append(attrs, slog.Any("error", err))
+	}
+	e.job.Log.LogAttrs(ctx, level, "term ended", attrs...)
 
 	if shutDown && !steppedDown {
 		return nil
