@@ -57,3 +57,20 @@ func WithChoices(message string, choices ...Choice) string {
 	d := Decision{Choices: choices}
 	return message + "\n" + strings.Join(d.lines(), "\n")
 }
+
+// RecapChoices shortens a message from WithChoices to its first line and its dry run. It returns "" for a message that
+// offers no dry run.
+func RecapChoices(message string) string {
+	_, rest, found := strings.Cut(message, changesNothing+"\n")
+	if !found {
+		return ""
+	}
+
+	summary, _, _ := strings.Cut(message, "\n")
+	command, _, _ := strings.Cut(rest, "\n")
+	return suggestDryRun(summary, strings.TrimSpace(command))
+}
+
+func suggestDryRun(summary, command string) string {
+	return text.Line(summary + ". Start with a dry run: " + command)
+}

@@ -97,7 +97,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 		Goroutines: f.goroutines,
 		Leases:     f.leases,
 		Logger:     benchLog(a),
-		Announce:   func(text string) { fmt.Fprintf(a.Stderr, "lockkeeper bench: %s\n", text) },
+		Announce:   func(text string) { a.Notef("lockkeeper bench: %s\n", text) },
 		Step:       progress.step,
 	})
 	progress.end()

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 )
 
 // The names of the measurements.
@@ -44,8 +46,7 @@ func (r *Result) Print(w io.Writer) error {
 		fmt.Fprintf(&b, "%-14s  the run ended early, so these results are partial: %s\n", "INCOMPLETE", r.Error)
 	}
 
-	_, err := io.WriteString(w, b.String())
-	return err
+	return cli.Fprintf(w, "%s", b.String())
 }
 
 func (r *Result) printTable(b *strings.Builder) {

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -124,7 +125,12 @@ func (a *App) finish(err error) int {
 		count := text.Count(len(file.List)+file.More, "error", "errors")
 		_ = Fprintf(a.Logs, errorPrefix+"%s; nothing was changed\n%s\n", count, file.Error())
 	default:
-		_ = Fprintf(a.Logs, errorPrefix+"%s\n", errorMessage(err))
+		message := errorPrefix + errorMessage(err)
+		if recap := monitor.RecapChoices(message); recap != "" && isTerminal(a.Stderr) {
+			message += "\n\n" + recap // don't leave only the options that discard data on screen
+		}
+
+		_ = Fprintf(a.Logs, "%s\n", message)
 	}
 
 	return ExitCode(err)

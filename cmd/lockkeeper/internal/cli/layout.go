@@ -15,7 +15,7 @@ const (
 	// minColumnWidth is the narrowest column in which wrapped text is still readable.
 	minColumnWidth = 24
 
-	// codeIndent starts a line that is never wrapped, such as SQL or a command's output. Markdown has the same rule.
+	// codeIndent starts a line that is never wrapped, such as SQL or YAML. Markdown has the same rule.
 	codeIndent = "    "
 )
 
@@ -101,6 +101,22 @@ func (l Layout) CodeField(label, code string) []string {
 	}
 
 	return []string{strings.TrimRight(label, " "), codeIndent + code}
+}
+
+// Quote indents and wraps text from another source, such as the output of a failed command.
+func (l Layout) Quote(output string) (lines []string) {
+	for line := range strings.Lines(output) {
+		line = codeIndent + text.Line(strings.TrimRight(line, "\n"))
+		if l.fits(line) {
+			lines = append(lines, line)
+			continue
+		}
+
+		indent, body := cutIndent(line)
+		lines = append(lines, l.labeled(indent, body, Wrap)...)
+	}
+
+	return lines
 }
 
 // labeled wraps a value next to its label, or below it if the label leaves too little room.

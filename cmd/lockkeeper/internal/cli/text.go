@@ -17,15 +17,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Indent returns the output of a command as indented lines.
-func Indent(output string) (lines []string) {
-	for line := range strings.Lines(output) {
-		lines = append(lines, codeIndent+text.Line(strings.TrimRight(line, "\n")))
-	}
-
-	return lines
-}
-
 // PrintJSON prints v as indented JSON.
 func PrintJSON(w io.Writer, v any) error {
 	encoder := NewJSONEncoder(w)

@@ -124,7 +124,7 @@ func commandLength(text string) int {
 
 		// A word that is last, or that a flag follows, is an argument even if it looks like prose.
 		rest := text[end+len(word):]
-		isArgument := rest == "" || strings.HasPrefix(rest, " -")
+		isArgument := rest == "" || rest[0] == ';' || strings.HasPrefix(rest, " -")
 		if !isArgument && slices.Contains(connectives, word[1:]) {
 			break
 		}

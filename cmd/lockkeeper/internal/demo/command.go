@@ -3,6 +3,7 @@ package demo
 import (
 	"encoding/json"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -93,7 +94,9 @@ func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
 	if f.json {
 		err = json.NewEncoder(a.Stdout).Encode(summary)
 	} else {
-		summary.Print(a.Stdout)
+		var report strings.Builder
+		summary.Print(&report)
+		err = a.Printf("%s", report.String())
 	}
 
 	if err == nil && !summary.OK {

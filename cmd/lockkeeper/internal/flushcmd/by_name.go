@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +22,25 @@ const byNameHelp = `
 Identify the job by its config file or by its name, which lockkeeper status lists. A job that runs
 in a Go program has only a name. If its lock client has a prefix, pass that with --prefix.`
 
+// addJobCompletion makes the shell offer job names for each command below group whose usage has a JOB argument.
+func addJobCompletion(a *cli.App, group *cobra.Command) {
+	for _, c := range group.Commands() {
+		if strings.Contains(c.Use, "JOB") {
+			c.ValidArgsFunction = a.CompleteFromRedis(listJobNames)
+		}
+
+		addJobCompletion(a, c)
+	}
+}
+
+func listJobNames(ctx context.Context, c *monitor.Collector) (names []string) {
+	for _, f := range c.Flushes(ctx).Value {
+		names = append(names, f.Job)
+	}
+
+	return names
+}
+
 // splitJob splits a command's arguments into the job's name and the rest. The name is "" if there is a config file.
 func splitJob(c *cobra.Command, args []string) (job string, rest []string, err error) {
 	if c.Flags().Lookup(cli.FileFlag).Value.String() != "" {
@@ -28,7 +48,8 @@ func splitJob(c *cobra.Command, args []string) (job string, rest []string, err e
 	}
 
 	if len(args) == 0 || args[0] == "" {
-		return "", nil, cli.Usagef("no flush job specified; use %[1]s JOB (lockkeeper status lists the names) or %[1]s -f FILE", c.CommandPath())
+		return "", nil, cli.Usagef("no flush job specified; use %[1]s JOB or %[1]s -f FILE; "+
+			"to list the jobs, run lockkeeper status", c.CommandPath())
 	}
 
 	if extension := filepath.Ext(args[0]); extension == ".yaml" || extension == ".yml" {

@@ -29,7 +29,6 @@ has consumed entries which are unwritten or parked. The command asks for confirm
 --yes when there is no terminal.`,
 		Example: `  lockkeeper flush forget views
   lockkeeper flush forget -f views.yaml --yes`,
-		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error {
 			job, err := jobToForget(a, c, args)
 			if err != nil {
@@ -81,7 +80,7 @@ func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
 	}
 
 	if k.Server.Topology() == cli.Cluster && flushstate.IsAmbiguousPrefix(k.Prefix) {
-		fmt.Fprintln(k.Stderr, "warning: "+flushstate.AmbiguousPrefixWarning)
+		k.Notef("warning: %s\n", flushstate.AmbiguousPrefixWarning)
 	}
 
 	unflushed := ""

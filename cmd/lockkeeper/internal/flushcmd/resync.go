@@ -64,7 +64,7 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	}
 
 	if done.Halted != "" {
-		_, _ = fmt.Fprintf(c.Stderr, "the job stays halted: %s; %v\n", text.Line(done.Halted), c.explainLoss(ctx)) // the result follows
+		c.Notef("the job stays halted: %s; %v\n", text.Line(done.Halted), c.explainLoss(ctx)) // the result follows
 	}
 
 	if asJSON {
@@ -84,8 +84,7 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 		message += "; skipped take mappings: " + strings.Join(taken, ", ")
 	}
 
-	_, err = fmt.Fprintf(c.Stdout, "%s; to wait for the flush, run %s\n", message, c.Command("drain"))
-	return err
+	return c.Printf("%s; to wait for the flush, run %s\n", message, c.Command("drain"))
 }
 
 // engineForResync returns an engine with database access if Redis may have lost the job's data. A resync doesn't

@@ -206,7 +206,8 @@ func TestStatusPrintsEverySection(t *testing.T) {
 	status.Rates = &monitor.Rates{In: 2100.4, Out: 2180, EmptySeconds: 15}
 	status.Judge()
 
-	clitest.AssertGolden(t, "status.txt", strings.Join(status.lines(clitest.Now), "\n")+"\n")
+	clitest.AssertGolden(t, "status.txt", strings.Join(status.lines(cli.Layout{}, clitest.Now), "\n")+"\n")
+	clitest.AssertGolden(t, "screen-status-troubled.txt", statusScreen(t, status))
 }
 
 // Without a terminal, --watch prints one block per refresh.

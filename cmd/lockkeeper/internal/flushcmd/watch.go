@@ -2,7 +2,6 @@ package flushcmd
 
 import (
 	"context"
-	"io"
 	"strings"
 	"time"
 
@@ -61,15 +60,13 @@ func showStatus(a *cli.App, s *cli.Screen, status *jobStatus, asJSON bool) error
 
 	lines := []string{status.States[0].Line()}
 	if status.State != monitor.StateUnreachable {
-		lines = status.lines(time.Now())
+		lines = status.lines(cli.LayoutOf(a.Stdout), time.Now())
 	}
 
 	if s.Live {
-		s.Draw(lines)
+		s.DrawWrapped(lines)
 		return nil
 	}
 
-	block := status.At.Format(time.RFC3339) + "\n" + strings.Join(lines, "\n") + "\n\n"
-	_, err := io.WriteString(a.Stdout, block)
-	return err
+	return a.Printf("%s\n%s\n\n", status.At.Format(time.RFC3339), strings.Join(lines, "\n"))
 }

@@ -168,7 +168,7 @@ func TestLinesOfSeveralHolders(t *testing.T) {
 
 	lines := lockLines(locks, &cli.Screen{})
 	for i := range locks {
-		lines = append(append(lines, ""), queueLines(&locks[i], 3)...)
+		lines = append(append(lines, ""), queueLines(cli.Layout{}, &locks[i], 3)...)
 	}
 	var b strings.Builder
 	require.NoError(t, cli.PrintJSON(&b, monitor.NewQueue(&exports)))

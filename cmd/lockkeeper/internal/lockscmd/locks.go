@@ -7,7 +7,6 @@ import (
 	"iter"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,9 +51,9 @@ func (c *console) queue(ctx context.Context, name string, maxWaiters int) (lockk
 
 // completeLock suggests the names of held locks. If the server is slow or unreachable, it suggests
 // nothing.
-func completeLock(a *cli.App) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+func completeLock(a *cli.App) cli.Completer {
 	return func(c *cobra.Command, args []string, begun string) (names []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), time.Second)
+		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
 		defer cancel()
 
 		c.SetContext(ctx)

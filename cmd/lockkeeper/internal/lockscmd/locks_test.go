@@ -548,7 +548,7 @@ func TestQueueLines(t *testing.T) {
 
 	var b strings.Builder
 	for _, q := range append(locks[:3], lockkeeper.Queue{State: lockkeeper.State{Name: "free"}}) {
-		fmt.Fprintln(&b, strings.Join(queueLines(&q, 100), "\n")+"\n")
+		fmt.Fprintln(&b, strings.Join(queueLines(cli.Layout{}, &q, 100), "\n")+"\n")
 	}
 
 	clitest.AssertGolden(t, "show.txt", b.String())

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+)
+
+// CompletionTimeout limits how long Tab waits for Redis.
+const CompletionTimeout = time.Second
+
+// A Completer returns the candidates for an argument or a flag's value.
+type Completer = func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective)
+
+// CompleteFlag makes the shell offer values for a flag of c.
+func CompleteFlag(c *cobra.Command, flag string, values ...string) {
+	// It fails if the flag already has a completion, which then stays.
+	_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// limitFileCompletion stops the shell from offering file names, except where the usage asks for a file or a command.
+func limitFileCompletion(c *cobra.Command) {
+	limit := func(flag *pflag.Flag) {
+		if value, _ := pflag.UnquoteUsage(flag); value != "file" && value != "path" {
+			CompleteFlag(c, flag.Name)
+		}
+	}
+	c.Flags().VisitAll(limit)
+	c.PersistentFlags().VisitAll(limit)
+
+	takesFiles := strings.Contains(c.Use, "COMMAND") || strings.Contains(c.Use, "DIR")
+	if c.ValidArgsFunction == nil && c.ValidArgs == nil && !takesFiles {
+		c.ValidArgsFunction = cobra.NoFileCompletions
+	}
+
+	for _, sub := range c.Commands() {
+		limitFileCompletion(sub)
+	}
+}
+
+// A NameLister reads the candidates for an argument from Redis.
+type NameLister func(context.Context, *monitor.Collector) []string
+
+// CompleteFromRedis returns a Completer for a command's first argument. It offers nothing, and reports no error, if
+// Redis is unavailable or too slow.
+func (a *App) CompleteFromRedis(list NameLister) Completer {
+	return func(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+		if len(args) > 0 || c.Flags().Changed(FileFlag) || a.SetUpCompletion(c) != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+
+		ctx, cancel := context.WithTimeout(c.Context(), CompletionTimeout)
+		defer cancel()
+
+		_ = a.OnConsole(0, func(console *Console) error {
+			collector := console.NewCollector()
+			defer collector.Close()
+			defer console.Server.Close() // aborts the requests that the collector would wait for
+
+			names = list(ctx, collector)
+			return nil
+		})
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+}
