@@ -11,9 +11,6 @@ import (
 // columnGap separates the columns of a table.
 const columnGap = "  "
 
-// TableLines is Table for an output of unlimited width.
-func TableLines(fill func(row func(cells ...string))) []string { return Layout{}.Table(fill) }
-
 // Table formats the rows added by fill, preceded by an empty line. The first row has the headings. See [Layout.Rows].
 func (l Layout) Table(fill func(row func(cells ...string))) []string {
 	return append([]string{""}, slices.Concat(l.Rows(fill)...)...)
