@@ -14,7 +14,8 @@
 //   - [Undo]: releasing the lock or the queue position that an owner may have;
 //   - [Release]: releasing a lock, with retries after failures.
 //
-// margin_and_intervals.go defines their timing: the safety margin and the renewal, poll and retry intervals.
+// margin_and_intervals.go defines their timing: the safety margin and the renewal and retry intervals. The poll
+// intervals are in polling.go.
 //
 // None of the types is safe for concurrent use: the root package guards them with its mutex.
 //
