@@ -36,28 +36,28 @@ func postgresParams(l limits) map[string]string {
 	}
 }
 
-// A route says what a connection leaves out, because a pooler stands before the server. A pooler gives each transaction
-// another session, which lacks the statements that were prepared in the last one. And it refuses or ignores most
-// settings of a session: https://www.pgbouncer.org/features.html
-type route struct {
+// postgresFallbacks lists the features that a connection disables to work with a pooler or an old server. In
+// transaction mode, a pooler can run each transaction in a different session, which lacks the statements prepared
+// earlier. It also rejects or ignores most session settings: https://www.pgbouncer.org/features.html
+type postgresFallbacks struct {
 	withoutPrepared, withoutLimits, withoutSearchPath bool
 
 	withoutUserTimeout bool // the server predates tcp_user_timeout, which is new in PostgreSQL 12
 }
 
-func (o *postgresOptions) firstRoute() route {
-	return route{withoutPrepared: o.isPooler, withoutLimits: o.isPooler}
+func (o *postgresOptions) initialFallbacks() postgresFallbacks {
+	return postgresFallbacks{withoutPrepared: o.isPooler, withoutLimits: o.isPooler}
 }
 
-// refusesSetting reports whether a login has failed for a setting of the session: at the server (42704, 22023), at
-// PgBouncer (08P01, which it has for other failures too), or at RDS Proxy (0A000).
+// refusesSetting reports whether a connection failed because a startup parameter was rejected by PostgreSQL (42704,
+// 22023), RDS Proxy (0A000) or PgBouncer (08P01). PgBouncer uses its code for other errors too, so the message decides.
 func refusesSetting(err error) bool {
 	code := sqlerr.Code(err)
 	return slices.Contains([]string{"42704", "22023", "0A000"}, code) || code == "08P01" && strings.Contains(err.Error(), "startup parameter")
 }
 
 // postgresConfig returns the settings of connections. What the URL lacks comes from libpq's environment variables.
-func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
+func (d Database) postgresConfig(fallbacks postgresFallbacks) (*pgx.ConnConfig, error) {
 	o := &d.server.postgres
 	cfg, err := o.parse()
 	if err != nil && o.forDriver.get("sslcert") != "" && o.forDriver.get("sslkey") == "" {
@@ -86,20 +86,20 @@ func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	// Without this, a replica would refuse only the first write.
 	cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	// A service file could select the simple protocol, which puts values into the text of a statement.
-	if via.withoutPrepared || cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
+	if fallbacks.withoutPrepared || cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
 
-	if !via.withoutLimits {
+	if !fallbacks.withoutLimits {
 		maps.Copy(cfg.RuntimeParams, postgresParams(d.limits))
 		maps.Copy(cfg.RuntimeParams, o.limits)
 	}
 
-	if via.withoutUserTimeout {
+	if fallbacks.withoutUserTimeout {
 		delete(cfg.RuntimeParams, "tcp_user_timeout")
 	}
 
-	if o.searchPath != "" && !via.withoutSearchPath {
+	if o.searchPath != "" && !fallbacks.withoutSearchPath {
 		cfg.RuntimeParams["search_path"] = o.searchPath
 	}
 
@@ -154,8 +154,8 @@ func (o *postgresOptions) loadClientCertificate() (tls.Certificate, error) {
 	return configs[0].Certificates[0], nil
 }
 
-func (d Database) preparePostgres(via route) (*sql.DB, error) {
-	cfg, err := d.postgresConfig(via)
+func (d Database) preparePostgres(fallbacks postgresFallbacks) (*sql.DB, error) {
+	cfg, err := d.postgresConfig(fallbacks)
 	if err != nil {
 		return nil, err
 	}
@@ -177,11 +177,13 @@ func (d Database) preparePostgres(via route) (*sql.DB, error) {
 	return limitPool(stdlib.OpenDB(*cfg, stdlib.OptionBeforeConnect(setPassword), stdlib.OptionAfterConnect(checkSession)), time.Minute), nil
 }
 
-// openPostgres connects, and leaves out one thing after the other until the connection suits what is behind the address.
+// openPostgres connects. If a startup parameter is rejected, as by a pooler, it retries without session timeouts and
+// prepared statements, and then without search_path. It also reconnects without prepared statements if it detects a
+// pooler that accepted the parameters, and without tcp_user_timeout if the server doesn't recognize that setting.
 func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 	o := &d.server.postgres
-	for via := o.firstRoute(); ; {
-		db, err := d.preparePostgres(via)
+	for fallbacks := o.initialFallbacks(); ; {
+		db, err := d.preparePostgres(fallbacks)
 		if err != nil {
 			return nil, err
 		}
@@ -189,18 +191,18 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		isPooled, err := isBehindPooler(ctx, db)
 		lacksUserTimeout := sqlerr.Code(err) == "42704" && strings.Contains(err.Error(), "tcp_user_timeout")
 		switch {
-		case lacksUserTimeout && !via.withoutUserTimeout:
-			via.withoutUserTimeout = true
-		case refusesSetting(err) && !via.withoutLimits:
-			via.withoutPrepared, via.withoutLimits = true, true
-		case refusesSetting(err) && !via.withoutSearchPath && o.searchPath != "":
-			via.withoutSearchPath = true
+		case lacksUserTimeout && !fallbacks.withoutUserTimeout:
+			fallbacks.withoutUserTimeout = true
+		case refusesSetting(err) && !fallbacks.withoutLimits:
+			fallbacks.withoutPrepared, fallbacks.withoutLimits = true, true
+		case refusesSetting(err) && !fallbacks.withoutSearchPath && o.searchPath != "":
+			fallbacks.withoutSearchPath = true
 		case errors.As(err, new(sessionError)):
 			return nil, errors.Join(fmt.Errorf("database %s: %w", d, err), db.Close())
 		case err != nil:
 			return nil, errors.Join(d.explain(err), db.Close())
-		case isPooled && !via.withoutPrepared:
-			via.withoutPrepared = true
+		case isPooled && !fallbacks.withoutPrepared:
+			fallbacks.withoutPrepared = true
 		default:
 			return db, nil
 		}
@@ -240,9 +242,10 @@ func droppedSetting(name string) error {
 	return sessionError("a connection pooler dropped the URL setting " + name + ": set it with ALTER ROLE on a dedicated role for the flush job")
 }
 
-// compareSetting asks whether sessions begin with a value. NULL stands for the one from the login, the role or the
-// database: the current value may be one that another client of a pooler has left behind. The server spells both values,
-// and the changes end with the statement. A setting that only a login can make gives an error.
+// compareSetting checks whether the session default of setting $1 is $2. It ignores the current value, which another
+// client of a pooler may have set: set_config with NULL restores the default, such as a startup parameter or a role's
+// setting. The server normalizes both values, and reverts both changes when the statement's transaction ends. The query
+// fails for a setting that can't be changed after connecting.
 const compareSetting = "SELECT coalesce(set_config($1, NULL, true), '') = set_config($1, $2, true)"
 
 // checkSession checks that the settings of the URL have arrived. Each new connection is checked, because a pooler can
