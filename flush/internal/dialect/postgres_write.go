@@ -7,6 +7,9 @@ import (
 	"strconv"
 )
 
+// This file builds and runs PostgreSQL's write statements. See unchanged_rows.go for how the writer first skips the
+// rows that already have their values.
+
 // PostgreSQL statements take one array per column, so their text doesn't depend on the number of rows or parents.
 // anyRowCount is passed where the server interface asks for that number.
 const anyRowCount = 0
