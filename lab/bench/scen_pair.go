@@ -235,13 +235,13 @@ func (s *sample) addPauses(pairs []*pair, sys system) {
 
 		if p.locked != 0 {
 			takenOver = append(takenOver, float64(p.locked-p.stopped)/1e6)
-			stillHeld = append(stillHeld, truth(w.StillHeld))
+			stillHeld = append(stillHeld, boolToFloat(w.StillHeld))
 			if p.two || p.locked < p.stopped {
 				s.Violations++
 			}
 		}
 
-		unlockError = append(unlockError, truth(w.UnlockError != ""))
+		unlockError = append(unlockError, boolToFloat(w.UnlockError != ""))
 		for _, g := range w.Gaps {
 			if g.Until > p.resumed {
 				alive += g.Alive
@@ -285,7 +285,7 @@ func (s *sample) noteTold(pairs []*pair) {
 	}
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

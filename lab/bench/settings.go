@@ -2,45 +2,62 @@ package main
 
 import "time"
 
-// settings say how long and how often the scenarios measure.
+// settings holds the sizes, durations and repetitions of the scenarios.
 type settings struct {
-	reps int // of S1 to S4, S8, S9, S11, S13 and S14
+	// Shared by several scenarios.
+	reps    int           // repetitions; S4w, S5 to S7 and S12 always run once
+	settle  time.Duration // warm-up of S3, S4, S4w and S11w
+	pairTTL time.Duration // lock TTL in S6 and S7
 
-	free       time.Duration // S1, S1try: for the system alone, and again in turns with the raw loop; S11
-	throughput time.Duration // S2, S13, S14
-	settle     time.Duration // S3, S4, S4w, S11w: before the measurement
-	oneProcess time.Duration // S3
-	processes  time.Duration // S4, S11w
-	waiting    time.Duration // S4w: for each number of waiters
-	waiters    []int         // S4w: numbers of waiters
+	// S1: an uncontended lock. S1try: Try on a held lock. S11: an uncontended multi-lock.
+	free time.Duration // measurement time for the system alone, and again alternating with the raw loop
 
-	leases  int           // S5
-	holdTTL time.Duration // S5
-	hold    time.Duration // S5: length of the measurement
-	holders []string      // S5: systems
-	busy    []string      // S5busy: systems
+	// S2: concurrent uncontended locks. S13: behind Sentinel. S14: on Redis Cluster.
+	throughput time.Duration // measurement time
 
-	pairTTL   time.Duration // S6, S7
-	crashes   int           // S6: for Lockkeeper
-	crashesOf int           // S6: for each other system; S6keys: for every system
-	atOnce    int           // S6: pairs of processes at a time
-	otherKeys int           // S6keys
-	patience  time.Duration // S6: how long a waiter may take after the crash
-	pauses    int           // S7: pairs, all at once
+	// S3: one lock, many goroutines of one process.
+	oneProcess time.Duration // measurement time
 
-	stall      time.Duration // S8
-	stuckAfter time.Duration // S8
+	// S4: one lock, several processes. S11w: a contended multi-lock.
+	processes time.Duration // measurement time
 
-	slotsSettle time.Duration // S9: before the measurement, until each client has had its first turn
-	slotsBusy   time.Duration // S9: a multiple of 3 s, because each waiting client of Lockkeeper pings that often
+	// S4w: one lock, many waiting clients.
+	waiting time.Duration // measurement time for each number of waiters
+	waiters []int         // numbers of waiters
 
-	outages       []outage      // S12
-	ownRate       bool          // S12: each system gets half of its own capacity, and not of that of the slowest
-	capacity      time.Duration // S12: how long a healthy client is measured
-	healthy       time.Duration // S12: before the outage
-	silence       time.Duration // S12
-	downtime      time.Duration // S12: of a restart
-	recoverWithin time.Duration // S12: the longest wait for a recovery
+	// S5: holding many locks. S5busy: on a busy machine.
+	leases  int
+	holdTTL time.Duration
+	hold    time.Duration // measurement time
+	holders []string      // systems in S5
+	busy    []string      // systems in S5busy
+
+	// S6: the holder is killed. S6keys: with many other Redis keys.
+	crashes   int           // for Lockkeeper in S6
+	crashesOf int           // for each other system in S6, and for every system in S6keys
+	atOnce    int           // concurrent pairs of holder and waiter
+	otherKeys int           // in S6keys
+	patience  time.Duration // how long a waiter may take after the crash
+
+	// S7: the holder is suspended and resumed.
+	pauses int // pairs of holder and waiter, all concurrent
+
+	// S8: Redis is paused while a client acquires a free lock.
+	stall      time.Duration // length of the pause
+	stuckAfter time.Duration // when a call counts as stuck
+
+	// S9: a contended semaphore.
+	slotsSettle time.Duration // warm-up, until each client has had its first turn
+	slotsBusy   time.Duration // measurement time; a multiple of 3 s, the ping interval of a waiting Lockkeeper client
+
+	// S12: an outage under load.
+	outages       []outage
+	ownRate       bool          // load each system at half of its own capacity, instead of half of the slowest one's
+	capacity      time.Duration // how long a healthy client is measured
+	healthy       time.Duration // time before the outage
+	silence       time.Duration // how long Redis is unresponsive
+	downtime      time.Duration // how long Redis is down during a restart
+	recoverWithin time.Duration // the longest wait for a recovery
 }
 
 // lockTTL is the TTL of locks that are held only briefly, so none of them expires.

@@ -13,8 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
-// every is the time from the start of one fault to the start of the next of the same sort.
-const every = 2 * time.Second
+// faultInterval is the time from the start of one fault to the start of the next of the same sort.
+const faultInterval = 2 * time.Second
 
 // A nemesis makes the faults of one sort: those of processes, or those of servers and connections.
 // The seed decides the faults, but not what the workers do at that moment.

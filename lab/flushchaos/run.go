@@ -176,7 +176,7 @@ func (r *run) newNemesis(number int) *nemesis {
 	return &nemesis{
 		fleet: r.fleet, redis: r.redis, engine: r.engine, say: r.say, mu: &r.mu, count: r.faults,
 		rng:  rand.New(rand.NewPCG(r.seed, uint64(1000+number))),
-		rest: func(ctx context.Context, began time.Time) { _ = pause(ctx, time.Until(began.Add(every))) },
+		rest: func(ctx context.Context, began time.Time) { _ = pause(ctx, time.Until(began.Add(faultInterval))) },
 	}
 }
 

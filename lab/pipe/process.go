@@ -42,16 +42,16 @@ type process struct {
 	born      oracle.Time
 
 	// Guarded by the simulation's mutex.
-	known   map[string]*knowledge // by key
-	live    bool                  // its subscription works
+	known   map[string]*observedState // by key
+	live    bool                      // its subscription works
 	closing bool
 	dead    bool
 
 	firstReply oracle.Time // when a script first succeeded
 }
 
-// A knowledge is the state of a lock as its process knows it.
-type knowledge struct {
+// An observedState is the state of a lock as its process knows it.
+type observedState struct {
 	told    told
 	at      oracle.Time          // of told
 	asking  int                  // requests of the line without an answer yet
@@ -71,10 +71,10 @@ type knowledge struct {
 }
 
 // on returns what the process knows of a lock. sim.mu must be held.
-func (p *process) on(lock string) *knowledge {
+func (p *process) on(lock string) *observedState {
 	k := p.known[lock]
 	if k == nil {
-		k = &knowledge{batched: make(map[told]oracle.Time)}
+		k = &observedState{batched: make(map[told]oracle.Time)}
 		p.known[lock] = k
 	}
 
@@ -126,7 +126,7 @@ func (s *slot) replace() {
 	s.count++
 	p := &process{
 		sim: sim, name: fmt.Sprintf("p%d.%d", s.index, s.count), margin: sim.margins[s.index],
-		known: make(map[string]*knowledge), born: sim.now(), firstReply: oracle.Never,
+		known: make(map[string]*observedState), born: sim.now(), firstReply: oracle.Never,
 	}
 	p.link = sim.server.link(p.name, source(sim.seed, 4, uint64(s.index), uint64(s.count)))
 	conn := p.connect(sim.rueidis[s.index])

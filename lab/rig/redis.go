@@ -2,9 +2,7 @@ package rig
 
 import (
 	"context"
-	"errors"
 	"os/exec"
-	"strconv"
 	"strings"
 	"time"
 
@@ -70,23 +68,6 @@ func (r *Redis) Do(ctx context.Context, args ...string) (any, error) {
 	defer c.Close()
 
 	return c.Do(ctx, args...)
-}
-
-// UsedMemory returns how many bytes Redis has allocated.
-func (r *Redis) UsedMemory(ctx context.Context) (int64, error) {
-	reply, err := r.Do(ctx, "INFO", "memory")
-	if err != nil {
-		return 0, err
-	}
-
-	text, _ := reply.(string)
-	for line := range strings.Lines(text) {
-		if n, found := strings.CutPrefix(line, "used_memory:"); found {
-			return strconv.ParseInt(strings.TrimSpace(n), 10, 64)
-		}
-	}
-
-	return 0, errors.New("redis-server says nothing of its memory")
 }
 
 // CPU returns the CPU time of the server since its last start.

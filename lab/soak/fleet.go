@@ -115,7 +115,7 @@ func (f *fleet) kill(s *slot) {
 
 	f.journal.write(event{What: killed, Who: p.Name})
 	p.Kill()
-	f.bury(p, wrong)
+	f.recordExit(p, wrong)
 }
 
 // endWithin bounds the end of a worker, including Client.Close.
@@ -139,16 +139,16 @@ func (f *fleet) end(s *slot) {
 		wrong = fmt.Sprintf("failed with %v", p.Err())
 	}
 
-	f.bury(p, wrong)
+	f.recordExit(p, wrong)
 }
 
 // clientPanic is a panic in a goroutine of rueidis 1.0.79, which seldom ends a process when its
 // connection breaks. For the locks it is a death like any other.
 const clientPanic = "panic: protocol bug, message handled out of order"
 
-// bury writes down that a process has ended, and the errors in its log. A race or a panic counts
+// recordExit journals a process's exit and the errors in its log. A race or a panic counts
 // even if the process was killed afterwards.
-func (f *fleet) bury(p *rig.Worker, wrong string) {
+func (f *fleet) recordExit(p *rig.Worker, wrong string) {
 	text, err := os.ReadFile(p.Log)
 	if err != nil {
 		wrong = err.Error()
