@@ -20,8 +20,8 @@ type producing struct {
 	run  func(ctx context.Context, b *bench, n, edition int) error
 }
 
-// together is the number of writes per pipeline.
-const together = 100
+// pipelineSize is the number of writes per pipeline.
+const pipelineSize = 100
 
 var producings = []producing{
 	{"HSET, no mark", func(ctx context.Context, b *bench, n, edition int) error {
@@ -54,11 +54,11 @@ var producings = []producing{
 		})
 	}},
 	{"HSET, no mark, pipelined", func(ctx context.Context, b *bench, n, edition int) error {
-		return inPipelines(ctx, b.one.rdb, together, n, func(p redis.Pipeliner, i int) { p.HSet(ctx, key(i), hash(i, edition)...) })
+		return inPipelines(ctx, b.one.rdb, pipelineSize, n, func(p redis.Pipeliner, i int) { p.HSet(ctx, key(i), hash(i, edition)...) })
 	}},
 	{"HSET and SADD in MULTI, pipelined", func(ctx context.Context, b *bench, n, edition int) error {
 		changed := flush.KeysOf("", job).Changed
-		return inPipelines(ctx, b.one.rdb, together, n, func(p redis.Pipeliner, i int) {
+		return inPipelines(ctx, b.one.rdb, pipelineSize, n, func(p redis.Pipeliner, i int) {
 			// Do accepts the reply QUEUED.
 			p.Do(ctx, "MULTI")
 			p.Do(ctx, append([]any{"HSET", key(i)}, hash(i, edition)...)...)
@@ -67,7 +67,7 @@ var producings = []producing{
 		})
 	}},
 	{"mark script, pipelined", func(ctx context.Context, b *bench, n, edition int) error {
-		return markInPipelines(ctx, b.one.rdb, together, n, edition)
+		return markInPipelines(ctx, b.one.rdb, pipelineSize, n, edition)
 	}},
 }
 
@@ -85,7 +85,7 @@ func each(n int, f func(i int) error) error {
 func (b *bench) measureProducers(ctx context.Context) error {
 	u := buffer{Layout: followed, Entries: b.rows / 4}
 	b.section("The cost of marking", "One client gives existing hashes new values: %s in pipelines of %d, or a fifth of them one at a time. The figures are medians.",
-		rig.Thousands(u.Entries), together)
+		rig.Thousands(u.Entries), pipelineSize)
 	all := make([]cells, len(producings))
 	for i := range b.rounds * len(producings) {
 		p := producings[i%len(producings)]
