@@ -9,7 +9,8 @@ import (
 // indexName is the cache key of the index.
 const indexName = "index"
 
-var errStillScanning = errors.New("the key scan hasn't finished yet; try again in a few seconds")
+// ErrStillScanning means that Redis is responding, but a caller stopped waiting for a slow key scan.
+var ErrStillScanning = errors.New("the key scan hasn't finished yet; try again in a few seconds")
 
 // scanWait is how long a caller waits before it treats a key scan as slow. Scanning millions of keys takes seconds, so
 // unlike other slow reads, a slow scan is no sign of an outage.
@@ -33,7 +34,7 @@ func getScanned[T any](ctx context.Context, c *Collector, name string, scan func
 		}
 
 		if ctx.Err() != nil || !time.Now().Before(deadline) {
-			r.Err = errStillScanning
+			r.Err = ErrStillScanning
 			return r
 		}
 	}

@@ -59,6 +59,30 @@ func TestOutageIsReportedDuringSlowScan(t *testing.T) {
 	}
 }
 
+func TestOutageEndsBeforeNextScanFinishes(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	addReportJob(t, server, "every 1h")
+	synctest.Test(t, func(t *testing.T) {
+		const scanDelay = time.Minute
+		c := newSlowCollector(t, server, scanDelay)
+		finishScan := func() {
+			c.Overview(t.Context())
+			time.Sleep(2 * scanDelay)
+		}
+		finishScan()
+		server.Do(t, "ACL", "SETUSER", "default", "-scan", "-@scripting")
+		finishScan()
+
+		server.Do(t, "ACL", "SETUSER", "default", "+@all")
+		require.NoError(t, c.Ping(t.Context()).Err)
+
+		jobs := c.JobNames(t.Context(), "nightly")
+		assert.NoError(t, jobs.Err)
+		assert.SliceEqual(t, jobs.Value, []string{"report"})
+	})
+}
+
 // Up to 0.10, the documented ACL lacked DBSIZE.
 func TestNewLockIsListedWithoutDBSIZE(t *testing.T) {
 	t.Parallel()
