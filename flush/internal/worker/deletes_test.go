@@ -45,7 +45,10 @@ func TestBatchInFlightKeepsRowsImportedAfterPause(t *testing.T) {
 			env.SetMarked("cart:1", "apple", "3", "fig", "1")
 			env.PassUntilFlushed(session)
 
+			// The row of kiwi can be inserted only after that of fig is deleted.
+			env.Exec("CREATE UNIQUE INDEX cart_n ON cart (owner, n)")
 			env.DoMarked("cart:1", "HDEL", "fig")
+			env.SetMarked("cart:1", "kiwi", "1")
 			pauseAndImport := sync.OnceFunc(func() {
 				env.RequireNoError(operator.Pause(t.Context(), flush.Pause{Table: table, Reason: "import"}))
 				env.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'pear', 4)")
@@ -61,11 +64,11 @@ func TestBatchInFlightKeepsRowsImportedAfterPause(t *testing.T) {
 			}
 			env.AssertRows(flushtest.SelectCarts, "1 apple 3;1 fig 1;1 pear 4")
 
-			// The removal is only postponed.
+			// The changes are only postponed.
 			env.Do("HSET", "cart:1", "pear", "4")
 			env.Resume(table)
 			env.PassUntilFlushed(session)
-			env.AssertRows(flushtest.SelectCarts, "1 apple 3;1 pear 4")
+			env.AssertRows(flushtest.SelectCarts, "1 apple 3;1 kiwi 1;1 pear 4")
 		})
 	}
 }
