@@ -33,7 +33,7 @@ type reader struct {
 // parse returns the root of the file's only YAML document, or nil after recording an error.
 func (r *reader) parse(text []byte) *node {
 	if crontabEntryLine.Match(text) && !scheduleKeyLine.Match(text) && !flushKeyLine.Match(text) {
-		r.fail(nil, "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab instead of -f")
+		r.fail(nil, "this is a crontab, not YAML; pass it to the schedule or doctor command with --crontab instead of -f")
 		return nil
 	}
 
