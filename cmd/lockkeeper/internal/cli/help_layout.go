@@ -92,7 +92,8 @@ func (l Layout) liftComment(line string) (lines []string) {
 		lines = append(lines, marker+part)
 	}
 
-	if code = strings.TrimRight(code, " "); code != "" {
+	code = strings.TrimRight(code, " ")
+	if code != "" {
 		lines = append(lines, code)
 	}
 

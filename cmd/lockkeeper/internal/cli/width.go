@@ -35,7 +35,8 @@ func runeWidth(r rune) int {
 // cutEnd returns the longest prefix of text that fits in the given number of columns.
 func cutEnd(text string, columns int) string {
 	for i, r := range text {
-		if columns -= runeWidth(r); columns < 0 {
+		columns -= runeWidth(r)
+		if columns < 0 {
 			return text[:i]
 		}
 	}

@@ -151,7 +151,8 @@ func (a *Authenticator) record(client string, password fingerprint, succeeded bo
 
 	f.rejected = append(f.rejected, password)
 	f.rejected = f.rejected[max(0, len(f.rejected)-maxGuesses):]
-	if f.count++; f.count >= freeTries {
+	f.count++
+	if f.count >= freeTries {
 		f.until = time.Now().Add(min(maxBlock, time.Second<<min(f.count-freeTries, 10)))
 	}
 }
