@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
@@ -132,15 +132,15 @@ func (e *Engine) exportParked(ctx context.Context, stored []ledger.Parked) ([]Pa
 
 // readWriteOrder determines the Redis keys for which the order of writes matters, so that a late retry could overwrite
 // newer values. An engine from NewObserver has no mappings to derive this from, and reads what the workers recorded.
-func (e *Engine) readWriteOrder(ctx context.Context) (meaning.WriteOrder, error) {
+func (e *Engine) readWriteOrder(ctx context.Context) (configguard.WriteOrder, error) {
 	if len(e.cfg.Mappings) > 0 {
-		return meaning.WriteOrderOf(e.job.Routes), nil
+		return configguard.WriteOrderOf(e.job.Routes), nil
 	}
 	status, err := e.job.Ledger.ReadStatus(ctx)
 	if err != nil {
-		return meaning.WriteOrder{}, err
+		return configguard.WriteOrder{}, err
 	}
-	return meaning.RecordedWriteOrder(status.Control), nil
+	return configguard.RecordedWriteOrder(status.Control), nil
 }
 
 // RetryParked marks parked keys as dirty again, repeating the original update or delete, and returns the number

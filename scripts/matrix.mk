@@ -13,7 +13,7 @@
 #   test-versions-{oldest,newest}   Short, pinned servers (nightly)      Minimum
 
 # make test-all runs these packages without the race detector, in a fraction of the CPU time: they have no goroutines,
-# or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to make test-lab.
+# or their tests mostly start programs. lab/locksim runs both ways. -short leaves the long suites of lab to make test-lab.
 NO_RACE_PATTERN := /internal/(lock/core|flushstate|schedulerules|memredis|test/repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|benchplot|flushbench|scriptbench|schematest|browsertest)$$
 
 # SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
@@ -38,7 +38,7 @@ test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)
 
 # Here the long tests of the clients and drivers meet the oldest dependencies.
-DRIVERS := /adapters|/internal/store$$
+DRIVERS := /adapters|/internal/sql/sqlopen$$
 test-plain-drivers:
 	@packages=$$($(call remaining,$(DRIVERS))) && $(call gotest,.) $$packages
 
@@ -52,7 +52,7 @@ test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
 	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule{,/internal/jobstore} \
-		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
+		./flush/internal/{batch,configguard,guard,job,ledger,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:
@@ -63,7 +63,7 @@ test-race-endtoend:
 	@$(call gotest,lab) $(RACE) ./endtoend
 
 test-plain-lab:
-	@$(call gotest,lab) -short ./pipe $$(go list -C lab -e ./... | grep -E '$(NO_RACE_PATTERN)' | grep -v /browsertest)
+	@$(call gotest,lab) -short ./locksim $$(go list -C lab -e ./... | grep -E '$(NO_RACE_PATTERN)' | grep -v /browsertest)
 
 test-plain-browser:
 	@$(call gotest,lab) ./browsertest

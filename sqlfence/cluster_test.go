@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqltx"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqltx"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"

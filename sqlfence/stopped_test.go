@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -56,7 +56,7 @@ func stoppedWorkerMain(database storetest.Database) error {
 
 	wait := func() error {
 		// Shorten the timeout only now, so that it can't expire earlier.
-		// TestEverySessionHasItsSettings checks that package store sets the same variables.
+		// TestEverySessionHasItsSettings checks that package sqlopen sets the same variables.
 		if os.Getenv(envIdleTimeout) != "" {
 			if _, err := tx.ExecContext(ctx, map[sqlfence.Dialect]string{
 				sqlfence.Postgres: "SET idle_in_transaction_session_timeout = '1s'",

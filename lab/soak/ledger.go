@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// ledgerOptions are those of the binary (see its package store), with two exceptions. The
+// ledgerOptions are those of the binary (see its package sqlopen), with two exceptions. The
 // database has to survive the death of processes, not of the machine, so it does not wait for the
 // disk. And a process that is stopped in a transaction should not block the others for the whole
 // of five seconds.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
 // shortestLockWait asks waitSettings for the shortest lock timeouts that a statement can have.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
 // MySQL and MariaDB close the connection when a packet exceeds max_allowed_packet. By default, go-sql-driver/mysql

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqltx"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqltx"
 )
 
 // postgresHasIdleTimeout is true in a session whose idle timeout is short enough. A value of 0 disables the timeout.

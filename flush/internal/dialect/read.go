@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
 // The code below reads rows by parent, and returns their keys as stored. With a case-insensitive column, asking for Ann may

@@ -3,7 +3,7 @@ package dialect
 import (
 	"context"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
 // Looking rows up before writing them costs a query, so the writer first tries a plain INSERT, upsert or UPDATE. If

@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -199,12 +199,12 @@ func TestReplacedDatabaseFileLosesNoChange(t *testing.T) {
 	newFile := func(t *testing.T, file string) {
 		storetest.Exec(t, storetest.OpenFile(t, file), "CREATE TABLE something (else_ INTEGER)")
 	}
-	for name, want := range map[string]error{"deleted": store.ErrMissing, "replaced": store.ErrReplaced} {
+	for name, want := range map[string]error{"deleted": sqlopen.ErrMissing, "replaced": sqlopen.ErrReplaced} {
 		t.Run(name, func(t *testing.T) {
 			file := storetest.NewDatabase(t, "SQLite")
 			file.BinarySettings = true // only the binary guards its file
 			env := flushtest.NewEnvOn(t, file, flushtest.StartMiniredis(t))
-			database, err := store.Parse("sqlite:" + env.File)
+			database, err := sqlopen.Parse("sqlite:" + env.File)
 			require.NoError(t, err)
 			guard := database.Guard(env.DB)
 			env.Sink.Guard(guard)
@@ -215,14 +215,14 @@ func TestReplacedDatabaseFileLosesNoChange(t *testing.T) {
 			for _, suffix := range []string{"", "-wal", "-shm"} {
 				require.NoError(t, os.Remove(env.File+suffix))
 			}
-			if want == store.ErrReplaced {
+			if want == sqlopen.ErrReplaced {
 				newFile(t, env.File)
 			}
 			env.SetMarked("player:2", "name", "after")
 			_, err = session.Pass(t.Context())
 			require.ErrorIs(t, err, want)
 			env.AssertDirtyAndParked(1, 0)
-			if want == store.ErrMissing {
+			if want == sqlopen.ErrMissing {
 				require.Error(t, env.Sink.Migrate(t.Context()), "an open database must not recreate its file")
 				newFile(t, env.File)
 			}

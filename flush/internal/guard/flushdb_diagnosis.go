@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
@@ -54,7 +54,7 @@ func (g *Guard) diagnoseLoss(ctx context.Context, db Database, control ledger.Co
 		return lossDiagnosis{}, err
 	}
 	// This is the setup that the job would continue with: the configured mappings, and no pause.
-	setup := jobSetup{mappings: meaning.DescribeWanted(g.Job.Routes)}
+	setup := jobSetup{mappings: configguard.DescribeWanted(g.Job.Routes)}
 	comparison := checkpointComparison{
 		before:        parseFlushEvidence(checkpoint.Server), // encodes the server, setup and location
 		now:           newFlushEvidence(server, setup, location),

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -17,18 +17,18 @@ const (
 	sampleTime         = 4 * time.Second
 )
 
-// ReadSample implements meaning.Tables, which uses the sample to detect unsafe config changes.
+// ReadSample implements configguard.Tables, which uses the sample to detect unsafe config changes.
 //
 // A sample has three independent parts: some entries with their stored rows, the first rows of the table, and the
 // columns that have defaults. If one fails, ReadSample still returns the others, along with the first error.
-func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (meaning.Sample, error) {
+func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (configguard.Sample, error) {
 	keys := rc.findMarkedKeys(ctx, r)
 	keys = append(keys, rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)...)
 
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 
-	var sample meaning.Sample
+	var sample configguard.Sample
 	entriesErr := rc.addSampleEntries(ctx, r, keys, &sample)
 	rowsErr := rc.addSampleRows(ctx, r, &sample)
 	defaultsErr := rc.addSampleDefaults(ctx, r, &sample)
@@ -49,7 +49,7 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 
 // addSampleEntries adds the first entries of the given Redis keys, and their stored rows.
 func (rc *Reconciler) addSampleEntries(
-	ctx context.Context, r *route.Route, keys []string, sample *meaning.Sample,
+	ctx context.Context, r *route.Route, keys []string, sample *configguard.Sample,
 ) error {
 	return rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
 		sample.Entries = append(sample.Entries, change.Cells)
@@ -58,7 +58,7 @@ func (rc *Reconciler) addSampleEntries(
 }
 
 // addSampleRows adds the first rows of the table.
-func (rc *Reconciler) addSampleRows(ctx context.Context, r *route.Route, sample *meaning.Sample) error {
+func (rc *Reconciler) addSampleRows(ctx context.Context, r *route.Route, sample *configguard.Sample) error {
 	err := rc.eachRowPage(ctx, r, func(page [][]any) error {
 		sample.Rows = append(sample.Rows, page...)
 		if len(sample.Rows) >= sampleEntries {
@@ -70,7 +70,7 @@ func (rc *Reconciler) addSampleRows(ctx context.Context, r *route.Route, sample 
 }
 
 // addSampleDefaults adds the names of the columns that have defaults.
-func (rc *Reconciler) addSampleDefaults(ctx context.Context, r *route.Route, sample *meaning.Sample) error {
+func (rc *Reconciler) addSampleDefaults(ctx context.Context, r *route.Route, sample *configguard.Sample) error {
 	outline, err := rc.Sink.Tables.ReadOutline(ctx, rc.Sink.DB, r.Table.Name)
 	if err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/sqlerr"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 )
 
 // An Application changes random rows in transactions, in any order. Each of its sessions has rows of its own, so only
@@ -99,7 +99,7 @@ func (a Application) runTransaction(ctx context.Context, db *sql.DB, session int
 
 // OpenForApplication is Open for an application, which waits for a lock as long as the databases do by default.
 func OpenForApplication(url string) (*sql.DB, error) {
-	d, err := store.Parse(url)
+	d, err := sqlopen.Parse(url)
 	if err != nil {
 		return nil, err
 	}

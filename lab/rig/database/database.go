@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -53,7 +53,7 @@ func Start(ctx context.Context, kind sqlfence.Dialect, dir string) (*Database, e
 
 // Open opens a database with the settings of lockkeeper flush run. It sends nothing.
 func Open(rawURL string) (*sql.DB, error) {
-	d, err := store.Parse(rawURL)
+	d, err := sqlopen.Parse(rawURL)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -94,7 +94,7 @@ func ExitCode(err error) int {
 	case errors.As(err, &coded):
 		return coded.code
 	case errors.As(err, &usage), errors.As(err, &file),
-		errors.Is(err, store.ErrURL), errors.Is(err, lockkeeper.ErrInvalid):
+		errors.Is(err, sqlopen.ErrURL), errors.Is(err, lockkeeper.ErrInvalid):
 		return ExitUsage
 	case IsUnavailable(err), errors.Is(err, lockkeeper.ErrUnavailable):
 		return ExitUnavailable

@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -20,7 +20,7 @@ import (
 // OpenDatabase opens an SQLite file.
 func OpenDatabase(t *testing.T, path string) *sql.DB {
 	t.Helper()
-	db, _, err := store.Open(t.Context(), "sqlite:"+path)
+	db, _, err := sqlopen.Open(t.Context(), "sqlite:"+path)
 	require.NoError(t, err)
 
 	t.Cleanup(func() { _ = db.Close() })

@@ -20,7 +20,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 )
 
 // An environment holds the demo's Redis server and database, and the parent process's connections to them.
@@ -153,7 +153,7 @@ func (e *DatabaseError) Error() string { return e.Err.Error() }
 func (e *DatabaseError) Unwrap() error { return e.Err }
 
 func (e *environment) connectDB(ctx context.Context) error {
-	db, dialect, err := store.Open(ctx, "sqlite:"+e.dbPath)
+	db, dialect, err := sqlopen.Open(ctx, "sqlite:"+e.dbPath)
 	if err != nil {
 		return &DatabaseError{err}
 	}

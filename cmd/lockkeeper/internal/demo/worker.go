@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -113,7 +113,7 @@ func (w *worker) emit(e event) {
 
 // run runs the flush job, as the active worker or a standby, until ctx is canceled.
 func (w *worker) run(ctx context.Context) error {
-	db, dialect, err := store.Open(ctx, "sqlite:"+w.DB)
+	db, dialect, err := sqlopen.Open(ctx, "sqlite:"+w.DB)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -157,7 +157,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 
 // checkMissingDatabase warns about a SQLite path that looks wrong. It returns an error if the URL's form is wrong and
 // the intended file exists, because the generated config would create a second database.
-func checkMissingDatabase(a *cli.App, target store.Database) error {
+func checkMissingDatabase(a *cli.App, target sqlopen.Database) error {
 	if target.Kind() == 0 {
 		return nil
 	}
@@ -284,7 +284,7 @@ func nameJob(table string, o flush.DraftOptions) string {
 }
 
 // draftCommand returns the start of a flush init command line for the same Redis, database and job, without passwords.
-func draftCommand(a *cli.App, f initFlags, target store.Database) string {
+func draftCommand(a *cli.App, f initFlags, target sqlopen.Database) string {
 	words := []string{"flush", "init"}
 	commands := a.Commands()
 	if f.database != "" {
@@ -302,20 +302,20 @@ func draftCommand(a *cli.App, f initFlags, target store.Database) string {
 }
 
 // draftDatabase returns the database given by --database or the environment, or the zero value if there is none.
-func draftDatabase(a *cli.App, f initFlags) (store.Database, error) {
+func draftDatabase(a *cli.App, f initFlags) (sqlopen.Database, error) {
 	url := cmp.Or(f.database, a.Env[cli.EnvDatabase])
 	switch {
 	case url == "" && f.Table != "":
-		return store.Database{}, cli.Usagef("--table %q requires a database: pass --database URL or set %s", f.Table, cli.EnvDatabase)
+		return sqlopen.Database{}, cli.Usagef("--table %q requires a database: pass --database URL or set %s", f.Table, cli.EnvDatabase)
 	case url == "":
-		return store.Database{}, nil
+		return sqlopen.Database{}, nil
 	case url != cmp.Or(a.Env[cli.EnvDatabase], url):
 		a.Log.Warn(cli.EnvDatabase + " differs from --database and overrides the config file; unset it before using the file")
 	}
 
-	target, err := store.Parse(url)
+	target, err := sqlopen.Parse(url)
 	if err != nil {
-		return store.Database{}, err
+		return sqlopen.Database{}, err
 	}
 
 	return flushfile.WithPassword(a, target)
@@ -331,7 +331,7 @@ func draftInstructions(a *cli.App) string {
 	return comment
 }
 
-func draftHeader(job string, target store.Database) string {
+func draftHeader(job string, target sqlopen.Database) string {
 	head := "job: " + strconv.Quote(job) + "\n"
 	if target.Kind() == 0 {
 		return head + "# Set the database here or in " + cli.EnvDatabase + ". If the table already exists, run init again with --table.\n" +

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -171,7 +171,7 @@ func TestInitLeavesOutThePassword(t *testing.T) {
 	for _, plain := range []string{"postgres://u@h:1/d?pooler=true&sslmode=require", "mysql://u@h:1/d?tls=true"} {
 		u, _ := url.Parse(plain)
 		u.User = url.UserPassword("u", "secret")
-		target, err := store.Parse(u.String())
+		target, err := sqlopen.Parse(u.String())
 		require.NoError(t, err)
 
 		head := draftHeader("j", target)

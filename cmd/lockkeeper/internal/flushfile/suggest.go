@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/setting"
-	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 )
 
 // SuggestDatabase returns a "did you mean" hint if a SQLite file is missing but a similar path exists, or "" otherwise.
-func SuggestDatabase(target store.Database) string {
+func SuggestDatabase(target sqlopen.Database) string {
 	path, isFile := strings.CutPrefix(target.String(), "sqlite:")
 	likely := cmp.Or(correctPath(filepath.Clean(path)), correctPath(filepath.Base(path)))
 	if !isFile || likely == "" || likely == filepath.Clean(path) {

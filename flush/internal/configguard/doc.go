@@ -1,0 +1,24 @@
+// Package configguard detects config changes that would corrupt or lose data.
+//
+// A [Meaning] describes how a mapping interprets its Redis keys: whether they hold deltas or running totals,
+// whether they are consumed, and whether their rows are deleted with them. A [Reviewer] pauses a mapping in
+// three cases:
+//
+//   - Its meaning is incompatible with the one that the job has recorded in Redis (change.go).
+//   - It conflicts with another job's mapping (conflicts.go), or with one that has left that job (moves.go).
+//   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
+//
+// The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason
+// pauses the mapping again. In the first two cases the message itself is hashed, so rewording it invalidates
+// stored acceptances.
+//
+// The package uses these terms:
+//
+//   - The record lists the meanings that this job has run with. The registry lists the current meanings of all jobs.
+//   - A field's fallback is the value that its column gets when an entry lacks the field, such as NULL. The field is
+//     called erasing if a wrong field name would therefore erase a stored value or lose a consumed one.
+//   - An edit is the difference between a mapping's current and recorded erasing fields. Until Redis has entries that
+//     show whether the new fields exist, the edit is an open question.
+//   - A mapping's family is the group of the job's mappings that read the same Redis keys.
+//   - An objection is a reason for a pause that comes from inspecting the data.
+package configguard

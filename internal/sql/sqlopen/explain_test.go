@@ -1,0 +1,102 @@
+package sqlopen_test
+
+import (
+	"io"
+	"net"
+	"net/url"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+)
+
+// An account's own limit causes ER_USER_LIMIT_REACHED (1226), and the max_user_connections variable causes
+// ER_TOO_MANY_USER_CONNECTIONS (1203).
+func TestPerUserConnectionLimitCountsAsOutage(t *testing.T) {
+	assert.True(t, sqlopen.IsDown(&mysql.MySQLError{Number: 1203}), "max_user_connections must count as an outage")
+
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		admin := database.Open(t)
+		storetest.Exec(t, admin, "DROP USER IF EXISTS limited")
+		storetest.Exec(t, admin, "CREATE USER limited IDENTIFIED BY 'p' WITH MAX_USER_CONNECTIONS 1")
+		storetest.Exec(t, admin, "GRANT SELECT ON *.* TO limited")
+		limited := editURL(t, database.URL, func(u *url.URL) {
+			u.Scheme = database.Kind.String() // Prepare doesn't detect the server's kind
+			u.User = url.UserPassword("limited", "p")
+		})
+		pool, err := requireParse(t, limited).WithLimits(time.Hour, time.Hour).Prepare()
+		require.NoError(t, err)
+		defer pool.Close()
+		require.NoError(t, pool.PingContext(t.Context()))
+
+		err = openError(t.Context(), limited)
+
+		assert.Equal(t, sqlerr.Code(err), "1226")
+		assert.True(t, sqlopen.IsDown(err), "must count as an outage", err)
+		assert.ErrorContains(t, err, "the user has reached a resource limit")
+	})
+}
+
+func TestPostgresURLWithMySQLPortBlamesThePort(t *testing.T) {
+	// pgx reads the length of MySQL's greeting as a message type, so its error depends on the server's version string.
+	for name, address := range map[string]string{
+		"MariaDB":                    sqltest.Shared(t, sqltest.MariaDB).Addr(),
+		"length is no message type":  serveGreeting(t, 'J'),
+		"length resembles CopyData":  serveGreeting(t, 'd'),
+		"length seems to accept TLS": serveGreeting(t, 'S'),
+	} {
+		for _, mode := range []string{"disable", "allow", "prefer", "require"} {
+			t.Run(name+"/"+mode, func(t *testing.T) {
+				err := openError(t.Context(), "postgres://u@"+address+"/db?sslmode="+mode)
+
+				require.ErrorContains(t, err, "check that the host and port belong to a PostgreSQL server")
+				assert.NotContains(t, err.Error(), "%!")
+				if mode != "require" {
+					assert.NotContains(t, err.Error(), "enable TLS")
+				}
+			})
+		}
+	}
+}
+
+// serveGreeting returns the address of a server that sends each client a MySQL greeting of the given length.
+func serveGreeting(t *testing.T, length byte) string {
+	t.Helper()
+	const headerSize, protocolVersion = 4, 10
+	greeting := make([]byte, headerSize+int(length))
+	greeting[0] = length
+	greeting[headerSize] = protocolVersion
+	copy(greeting[headerSize+1:], "8.0.36")
+
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	var server sync.WaitGroup
+	server.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+
+			server.Go(func() {
+				defer conn.Close()
+				_, _ = conn.Write(greeting)
+				_ = conn.(*net.TCPConn).CloseWrite()
+				_, _ = io.Copy(io.Discard, conn) // closing with unread data would reset the connection
+			})
+		}
+	})
+	t.Cleanup(func() {
+		_ = listener.Close()
+		server.Wait()
+	})
+	return listener.Addr().String()
+}

@@ -1,0 +1,4 @@
+package sqlopen
+
+// MySQLVersion exposes mysqlVersion to the external tests.
+var MySQLVersion = mysqlVersion

@@ -1,4 +1,0 @@
-package store
-
-// MySQLVersion exposes mysqlVersion to the external tests.
-var MySQLVersion = mysqlVersion

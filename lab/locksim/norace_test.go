@@ -1,0 +1,5 @@
+//go:build !race
+
+package locksim
+
+const raceEnabled = false
