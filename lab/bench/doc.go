@@ -26,6 +26,17 @@
 //	S13     free locks behind Sentinel with each failover setting; 1, 16 and 128 goroutines
 //	S14     free locks on Redis Cluster with replicas; 128 goroutines
 //
+// To compensate for drift in the host's speed, the measurements of uncontended locks are interleaved. In S1, each
+// system alternates with the raw commands on every cycle. In S2, S13 and S14, the systems share their servers and run
+// one at a time, in random order. A time slice lasts from 8 ms (up to 16 goroutines) to 100 ms (512), and throughput is
+// the mean over the slices.
+//
+// To rerun part of docs/reference/benchmarks.md:
+//
+//	make bench-peers ARGS='-run S2-4'     # uncontended locks with 4 goroutines, half a minute
+//	make bench-peers ARGS='-run S13,S14'  # replicas, Sentinel and Redis Cluster, about two minutes
+//	make bench-peers ARGS='-run S11w'     # contended multi-locks
+//
 // Each sys_*.go file adapts one library. The scenarios are split between the coordinator (scen_*.go) and the workers
 // (work_*.go), which are child processes of the same program. The command requires Linux.
 //

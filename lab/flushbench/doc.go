@@ -34,6 +34,9 @@
 // first. The memory part prefers SQLite for its queue. The pools, distance and trips parts use SQLite only if -db
 // lists nothing else.
 //
+// The plain pool of the pools part uses pgx's defaults, or charset=utf8mb4&parseTime=True&loc=Local on MariaDB. In the
+// orphans part, the job also has a parent mapping, and each workload runs with and without an updated_at trigger.
+//
 // To measure one table cell, with CPU profiles of the flush and the reference loop:
 //
 //	make bench-flush ARGS='-only take -db mariadb -layouts hash -rounds 1 -profile /tmp/profiles'
