@@ -217,7 +217,7 @@ func TestLoadKeepsLocalTimesAndCompactDates(t *testing.T) {
 	assert.Equal(t, encoded.Texts[0], "2026-12-25T18:00:00+08:00")
 
 	// A second spelling of the date is rejected.
-	key, bad := mapper.ParentKey([]string{"2026-12-25"})
+	key, bad := mapper.PKPrefix([]string{"2026-12-25"})
 	assertOutcome(t, key, bad, parkedFor(`written "20261225"`))
 }
 
@@ -294,8 +294,8 @@ func TestDescribeDisambiguatesKeyPartAndField(t *testing.T) {
 
 			mapper := m.compile(sharesRows).Mapper
 			row := make([]any, 3)
-			parent, _ := mapper.ParentKey([]string{"7"})
-			bad := mapper.Row(&rows.Item{Kind: rows.Hash, Key: "p:7", Fields: strings.Fields(tt.fields)}, parent, row)
+			pkPrefix, _ := mapper.PKPrefix([]string{"7"})
+			bad := mapper.Row(&rows.Item{Kind: rows.Hash, Key: "p:7", Fields: strings.Fields(tt.fields)}, pkPrefix, row)
 			assertOutcome(t, row[:2], bad, storedAs(tt.cells))
 		})
 	}

@@ -144,17 +144,17 @@ func TestPostgresArraysAreSplitBySize(t *testing.T) {
 	assert.Len(t, calls, 3)
 }
 
-func TestManyParentsAreSplitAcrossStatements(t *testing.T) {
+func TestManyPKPrefixesAreSplitAcrossStatements(t *testing.T) {
 	for d := range placeholders {
 		t.Run("fake "+d.String(), func(t *testing.T) {
 			r := newFakeDB(t, d)
 			tab := table(t, "t", 3, 2, "k int64", "m text", "a text")
-			var parents [][]any
+			var pkPrefixes [][]any
 			for i := range 450 {
-				parents = append(parents, []any{int64(i), "m"})
+				pkPrefixes = append(pkPrefixes, []any{int64(i), "m"})
 			}
 
-			calls, err := r.inTx(t, func(tx *sql.Tx) error { return removeRows(t.Context(), r.db, tx, tab, parents, 7) })
+			calls, err := r.inTx(t, func(tx *sql.Tx) error { return removeRows(t.Context(), r.db, tx, tab, pkPrefixes, 7) })
 			require.NoError(t, err)
 			assert.Equal(t, callKinds(withoutQueries(slices.Clone(calls))), "prepare run run run run exec close")
 			for _, c := range calls {
@@ -164,7 +164,7 @@ func TestManyParentsAreSplitAcrossStatements(t *testing.T) {
 			}
 
 			calls, err = r.inTx(t, func(tx *sql.Tx) error {
-				_, err := r.db.Read(t.Context(), tx, tab, parents, readLimit)
+				_, err := r.db.Read(t.Context(), tx, tab, pkPrefixes, readLimit)
 				return err
 			})
 			require.NoError(t, err)

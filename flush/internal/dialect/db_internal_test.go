@@ -32,7 +32,7 @@ func TestLossesCachesOnlyACompletePlan(t *testing.T) {
 	require.NoError(t, err)
 	text := value.Type{Kind: value.Text}
 	key := []Column{{Name: "id", Type: text}}
-	mirror := &Table{Name: "t", ParentWidth: 1, Key: key, Columns: []Column{{Name: "v", Type: text}}}
+	mirror := &Table{Name: "t", PKPrefixWidth: 1, Key: key, Columns: []Column{{Name: "v", Type: text}}}
 	observed := observedPool{pool, func() {
 		assert.False(t, db.plans[mirror].exists(), "the plan was cached while the catalog was still being read")
 	}}

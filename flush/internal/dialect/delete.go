@@ -7,39 +7,39 @@ import (
 	"slices"
 )
 
-// Rows are deleted for two reasons. If the set tags:7 is deleted in Redis, deleteParents removes all rows of parent 7.
-// If the set only loses members, deleteSurplus removes the rows of those members. Both end in deleteRows.
+// Rows are deleted for two reasons. If the set tags:7 is deleted in Redis, deletePKPrefixes removes all rows of
+// PK prefix 7. If the set only loses members, deleteSurplus removes the rows of those members. Both end in deleteRows.
 
-// deleteParents deletes all rows of the parents.
-func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
+// deletePKPrefixes deletes all rows of the PK prefixes.
+func (w *writer) deletePKPrefixes(ctx context.Context, pkPrefixes [][]any) error {
 	// Skip keys that the table can't store. If a column trims "ann " to "ann", the DELETE could hit another key's row.
-	parents = slices.DeleteFunc(slices.Clone(parents), w.plan.wouldAlterKey)
-	if len(parents) == 0 {
+	pkPrefixes = slices.DeleteFunc(slices.Clone(pkPrefixes), w.plan.wouldAlterKey)
+	if len(pkPrefixes) == 0 {
 		return nil
 	}
 
-	// With a primary key such as (user, tag), a parent has any number of rows. Those that this transaction wrote are
+	// With a primary key such as (user, tag), a PK prefix has any number of rows. Those that this transaction wrote are
 	// kept: in a case-insensitive column, deleting tags:Ann would otherwise remove the new rows of tags:ann.
-	if len(parents[0]) < len(w.plan.table.Key) {
-		return w.deleteRows(ctx, parents, math.MaxInt)
+	if len(pkPrefixes[0]) < len(w.plan.table.Key) {
+		return w.deleteRows(ctx, pkPrefixes, math.MaxInt)
 	}
 
-	// The parent is the whole primary key. Delete its one row, even if this transaction wrote it.
+	// The PK prefix is the whole primary key. Delete its one row, even if this transaction wrote it.
 	anyVersion := &writer{db: w.db, tx: w.tx, plan: w.plan, version: noVersion}
-	return anyVersion.deleteRows(ctx, parents, len(parents))
+	return anyVersion.deleteRows(ctx, pkPrefixes, len(pkPrefixes))
 }
 
 // wouldAlterKey reports whether the database would silently round, pad or otherwise change a key.
 func (p *plan) wouldAlterKey(key []any) bool { return p.checkValues([][]any{key}) != nil }
 
-// deleteRows deletes the rows of the parents, except those just written. maxRows is an upper bound on their
+// deleteRows deletes the rows of the PK prefixes, except those just written. maxRows is an upper bound on their
 // number. If fewer are deleted, it checks whether a row-level security policy protected one.
-func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) error {
+func (w *writer) deleteRows(ctx context.Context, pkPrefixes [][]any, maxRows int) error {
 	if maxRows == 0 {
 		return nil
 	}
 
-	deleted, err := w.plan.server.deleteRows(ctx, w.tx, w.plan, parents, w.version)
+	deleted, err := w.plan.server.deleteRows(ctx, w.tx, w.plan, pkPrefixes, w.version)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) e
 		return nil
 	}
 
-	protectedRow, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.keyPlan, parents, w.version)
+	protectedRow, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.keyPlan, pkPrefixes, w.version)
 	if err != nil {
 		return err
 	}
@@ -71,12 +71,12 @@ func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) e
 // The difficulty is that a column or trigger can reformat a key, for example by storing Ann as ann. A wanted row
 // then looks like surplus, and must not be deleted.
 
-// deleteSurplus deletes the parents' rows that are not in wanted. It returns the keys of the untouched rows, so that
-// the caller can avoid inserting rows that exist. They are also valid if the error is ErrSkipped.
-func (w *writer) deleteSurplus(ctx context.Context, parents, wanted [][]any) (untouched [][]any, err error) {
+// deleteSurplus deletes the PK prefixes' rows that are not in wanted. It returns the keys of the untouched rows, so
+// that the caller can avoid inserting rows that exist. They are also valid if the error is ErrSkipped.
+func (w *writer) deleteSurplus(ctx context.Context, pkPrefixes, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
 	excludedVersion := w.version
-	untouched, err = readRows(ctx, w.tx, p.keyPlan, parents, excludedVersion, math.MaxInt)
+	untouched, err = readRows(ctx, w.tx, p.keyPlan, pkPrefixes, excludedVersion, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
@@ -89,10 +89,10 @@ func (w *writer) deleteSurplus(ctx context.Context, parents, wanted [][]any) (un
 		return nil, err
 	}
 
-	// If no untouched row is wanted, deleting by parent is faster. The version protects the rows just written.
+	// If no untouched row is wanted, deleting by PK prefix is faster. The version protects the rows just written.
 	// This also deletes a row such as (7, NULL).
 	if p.isVersioned && len(surplus) == len(untouched) {
-		return untouched, w.deleteRows(ctx, parents, len(surplus))
+		return untouched, w.deleteRows(ctx, pkPrefixes, len(surplus))
 	}
 
 	// Otherwise, delete by full key. Keys with NULL, which can't have come from Redis, are left out.

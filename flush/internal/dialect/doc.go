@@ -10,11 +10,10 @@
 // A Table describes what a mapping writes, and a tableInfo (catalog.go) describes the actual table. A plan (plan.go)
 // combines them into a codec for each column and a strategy for writing. Start reading at DB.Apply in write.go.
 //
-// # Rows and parents
+// # Rows and PK prefixes
 //
-// A row is a []any with the key values followed by the column values. A parent is the prefix of the key that comes
-// from the Redis key: all members of one Redis set, for example, are rows of the same parent. Only the code for
-// foreign keys uses "parent" in the SQL sense.
+// A row is a []any with the key values followed by the column values. A PK prefix is the leading part of the primary
+// key that comes from the Redis key: all members of one Redis set, for example, are rows of the same PK prefix.
 //
 // Functions that take a column index i count the key columns too, so row[i] belongs to plan.columns[i]. A width is a
 // number of leading columns. A nil value is NULL, whereas an absent one (value.Absent) leaves its column unchanged.
@@ -23,7 +22,7 @@
 //
 //   - A mirror is a table whose rows are overwritten and deleted as a whole, to match Redis (Table.IsMirror).
 //   - A versioned table has VersionColumn. The version distinguishes the rows that a transaction has just written
-//     from the older rows of the same parent.
+//     from the older rows of the same PK prefix.
 //   - A merge combines a new value with the stored one, for example by adding them.
 //   - A key column is ambiguous if the database can treat different values as equal, such as Ann and ann.
 //   - A lookup reads, and may lock, the stored rows that have the given keys. A fast path writes without one.

@@ -99,7 +99,7 @@ func TestPlanCacheIsBounded(t *testing.T) {
 
 	for i := range 3 * maxPlans {
 		key := []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}
-		table := &Table{Name: fmt.Sprint("t", i), Key: key, ParentWidth: 1}
+		table := &Table{Name: fmt.Sprint("t", i), Key: key, PKPrefixWidth: 1}
 		require.NotEqual(t, db.CreateTable(table), "", "no statement")
 		require.LessOrEqual(t, len(db.plans), maxPlans)
 	}

@@ -19,7 +19,7 @@ func TestReadsBetweenWritesDoNotWaitForLockedTable(t *testing.T) {
 		"CREATE TABLE orders (name text PRIMARY KEY REFERENCES users)")
 	newTable := func(name string) *dialect.Table {
 		key := dialect.Column{Name: "name", Type: value.Type{Kind: value.Text}}
-		return &dialect.Table{Name: name, Key: []dialect.Column{key}, ParentWidth: 1}
+		return &dialect.Table{Name: name, Key: []dialect.Column{key}, PKPrefixWidth: 1}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -145,7 +145,7 @@ func (s mysql) lockReferencedRows(
 	ctx context.Context, tx *sql.Tx, p *plan, ref reference, rows [][]any, lockClause string,
 ) error {
 	keys := s.parentKeys(p, ref, rows)
-	err := forEachGroup(keys, maxParents, maxStatementBytes, func(group [][]any) error {
+	err := forEachGroup(keys, maxPKPrefixes, maxStatementBytes, func(group [][]any) error {
 		text := s.selectReferencedSQL(p, ref, len(group)) + lockClause
 		return query(ctx, tx, ignoreRow, text, slices.Concat(group...)...)
 	})

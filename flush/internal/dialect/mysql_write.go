@@ -62,30 +62,30 @@ func (mysql) adjustStrategy(p *plan) {
 	p.needsLookup = false
 }
 
-func (s mysql) deleteSQL(p *plan, width, parents int, excludesVersion bool) string {
-	return s.statementPrefix(p, "DELETE") + p.fromParents(width, parents, excludesVersion)
+func (s mysql) deleteSQL(p *plan, width, pkPrefixes int, excludesVersion bool) string {
+	return s.statementPrefix(p, "DELETE") + p.fromPKPrefixes(width, pkPrefixes, excludesVersion)
 }
 
-// deleteRows deletes the rows of the given parents, except for those with excludedVersion. If the DELETE would block
-// on locked rows, it first locks them with a SELECT, whose wait can be limited.
+// deleteRows deletes the rows of the given PK prefixes, except for those with excludedVersion. If the DELETE would
+// block on locked rows, it first locks them with a SELECT, whose wait can be limited.
 func (s mysql) deleteRows(
-	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
+	ctx context.Context, tx *sql.Tx, p *plan, pkPrefixes [][]any, excludedVersion int64,
 ) (int64, error) {
 	if s.writesWait() {
-		if err := s.lockRowsToDelete(ctx, tx, p, parents, excludedVersion); err != nil {
+		if err := s.lockRowsToDelete(ctx, tx, p, pkPrefixes, excludedVersion); err != nil {
 			return 0, err
 		}
 	}
-	return s.valueLists.deleteRows(ctx, tx, p, parents, excludedVersion)
+	return s.valueLists.deleteRows(ctx, tx, p, pkPrefixes, excludedVersion)
 }
 
 func (s mysql) lockRowsToDelete(
-	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
+	ctx context.Context, tx *sql.Tx, p *plan, pkPrefixes [][]any, excludedVersion int64,
 ) error {
 	excludesVersion := excludedVersion != noVersion
-	return forEachGroup(parents, maxParents, maxStatementBytes, func(group [][]any) error {
+	return forEachGroup(pkPrefixes, maxPKPrefixes, maxStatementBytes, func(group [][]any) error {
 		width := len(group[0])
-		from := p.fromParents(width, len(group), excludesVersion)
+		from := p.fromPKPrefixes(width, len(group), excludesVersion)
 		text := s.prefixWithLock(p, "SELECT", updateLock) + "1 " + from + s.lockClause(p, updateLock)
 		args := appendVersion(p.flattenArguments(group), excludedVersion)
 		return query(ctx, tx, ignoreRow, text, args...)
@@ -253,7 +253,7 @@ func (s mysql) updateWithCaseSQL(p *plan, rows int, newValue *keyCase) string {
 	prefix, table := s.prefixForKeys(p, "UPDATE", updateLock, rows)
 	const versionSQL = "?"
 	set := p.assignments(versionSQL, func(i int) string { return s.mergeSQL(p, i, newValue.text.String()) })
-	return prefix + table + " SET " + set + " WHERE " + p.parentsCondition(len(p.table.Key), rows)
+	return prefix + table + " SET " + set + " WHERE " + p.pkPrefixesCondition(len(p.table.Key), rows)
 }
 
 // An updateLayout describes the arguments and size limits of the statement that updateWithCaseSQL returns.
@@ -442,7 +442,7 @@ func (c *keyCase) writeCondition(start, end int) {
 	}
 
 	const keyWidth = 1
-	inList := c.plan.parentsCondition(keyWidth, end-start) // such as id IN (?, ?, ?)
+	inList := c.plan.pkPrefixesCondition(keyWidth, end-start) // such as id IN (?, ?, ?)
 	c.text.WriteString(" WHEN " + inList + " THEN ")
 	for row := start; row < end; row++ {
 		c.bindKey(row)

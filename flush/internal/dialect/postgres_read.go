@@ -15,30 +15,32 @@ import (
 // Lists of keys are sent as one array per column: (1, a) and (2, b) become {1,2} and {a,b}. A query's text therefore
 // doesn't depend on their number, and readSQL and lookUpSQL ignore the count that the server interface passes.
 
-// readSQL selects all rows of several parents. It matches a parent of one column with = ANY, and joins with the
+// readSQL selects all rows of several PK prefixes. It matches a PK prefix of one column with = ANY, and joins with the
 // unnested arrays for a wider one. With excludesVersion, the last parameter is a row version to omit.
 func (s postgres) readSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "SELECT " + commaList(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
 	if width > 1 {
-		text += ", " + s.sentParents(p, width)
+		text += ", " + s.sentPKPrefixes(p, width)
 	}
-	return text + s.whereParents(p, width, excludesVersion)
+	return text + s.wherePKPrefixes(p, width, excludesVersion)
 }
 
-// readRows calls scan for the rows of the parents. It omits those that have excludedVersion, unless that is noVersion.
+// readRows calls scan for the rows of the PK prefixes. It omits those that have excludedVersion, unless that is
+// noVersion.
 func (s postgres) readRows(
-	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error,
+	ctx context.Context, q Queryer, p *plan, pkPrefixes [][]any, excludedVersion int64, scan func(*sql.Rows) error,
 ) error {
-	width := len(parents[0])
+	width := len(pkPrefixes[0])
 	text := s.readSQL(p, width, anyRowCount, excludedVersion != noVersion)
-	return forEachGroup(parents, len(parents), maxArrayBytes, func(group [][]any) error {
+	return forEachGroup(pkPrefixes, len(pkPrefixes), maxArrayBytes, func(group [][]any) error {
 		versionArgs := appendVersion(nil, excludedVersion)
 		return queryArrays(ctx, q, scan, text, p.columns[:width], group, versionArgs...)
 	})
 }
 
-// listParents reads up to limit distinct parents that sort after the given one. For the first page, after is empty.
-func (s postgres) listParents(
+// listPKPrefixes reads up to limit distinct PK prefixes that sort after the given one. For the first page, after is
+// empty.
+func (s postgres) listPKPrefixes(
 	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
 ) error {
 	var args []any
@@ -52,17 +54,17 @@ func (s postgres) listParents(
 	}
 	args = append(args, limit)
 
-	return query(ctx, q, scan, s.listParentsSQL(p, after), args...)
+	return query(ctx, q, scan, s.listPKPrefixesSQL(p, after), args...)
 }
 
-// listParentsSQL returns a query that takes the values of after, and then the limit. It uses GROUP BY, because with
+// listPKPrefixesSQL returns a query that takes the values of after, and then the limit. It uses GROUP BY, because with
 // DISTINCT a key that is selected as text would also have to be sorted as text.
-func (s postgres) listParentsSQL(p *plan, after []any) string {
-	width := p.table.ParentWidth
+func (s postgres) listPKPrefixesSQL(p *plan, after []any) string {
+	width := p.table.PKPrefixWidth
 	qualifier := p.quotedName + "."
-	parent := qualifier + strings.Join(p.keyColumns(width), ", "+qualifier)
+	pkPrefix := qualifier + strings.Join(p.keyColumns(width), ", "+qualifier)
 
-	text := "SELECT " + commaList(s.selectedColumns(p, width)) + " FROM " + p.quotedName + p.whereParentNotNull()
+	text := "SELECT " + commaList(s.selectedColumns(p, width)) + " FROM " + p.quotedName + p.wherePKPrefixNotNull()
 	if len(after) > 0 {
 		start := make([]string, len(after))
 		for i := range start {
@@ -72,9 +74,9 @@ func (s postgres) listParentsSQL(p *plan, after []any) string {
 			}
 			start[i] = s.codecOf(p, i).convert(parameter)
 		}
-		text += " AND (" + parent + ") > (" + commaList(start) + ")"
+		text += " AND (" + pkPrefix + ") > (" + commaList(start) + ")"
 	}
-	return text + " GROUP BY " + parent + " ORDER BY " + parent + " LIMIT " + bigintParameterAfter(len(after))
+	return text + " GROUP BY " + pkPrefix + " ORDER BY " + pkPrefix + " LIMIT " + bigintParameterAfter(len(after))
 }
 
 // lookupLimits allows any number of keys, because they are sent as one array per column.

@@ -10,7 +10,7 @@ import (
 // This file builds and runs PostgreSQL's write statements. See unchanged_rows.go for how the writer first skips the
 // rows that already have their values.
 
-// PostgreSQL statements take one array per column, so their text doesn't depend on the number of rows or parents.
+// PostgreSQL statements take one array per column, so their text doesn't depend on the number of rows or PK prefixes.
 // anyRowCount is passed where the server interface asks for that number.
 const anyRowCount = 0
 
@@ -83,24 +83,24 @@ func (s postgres) mergeSQL(p *plan, i int, sent string) string {
 	return merge.SQL(stored, sent)
 }
 
-// deleteSQL returns a DELETE for the rows of several parents. A single-column parent is matched with = ANY instead of
-// a join, for which the planner may scan the whole table if it has no statistics.
+// deleteSQL returns a DELETE for the rows of several PK prefixes. A single-column PK prefix is matched with = ANY
+// instead of a join, for which the planner may scan the whole table if it has no statistics.
 func (s postgres) deleteSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "DELETE FROM " + p.quotedName
 	if width > 1 {
-		text += " USING " + s.sentParents(p, width)
+		text += " USING " + s.sentPKPrefixes(p, width)
 	}
-	return text + s.whereParents(p, width, excludesVersion)
+	return text + s.wherePKPrefixes(p, width, excludesVersion)
 }
 
-// deleteRows deletes the rows of the parents, except those that have excludedVersion. With noVersion, it deletes all
-// of their rows.
+// deleteRows deletes the rows of the PK prefixes, except those that have excludedVersion. With noVersion, it deletes
+// all of their rows.
 func (s postgres) deleteRows(
-	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
+	ctx context.Context, tx *sql.Tx, p *plan, pkPrefixes [][]any, excludedVersion int64,
 ) (count int64, err error) {
-	width := len(parents[0])
+	width := len(pkPrefixes[0])
 	text := s.deleteSQL(p, width, anyRowCount, excludedVersion != noVersion)
-	return execArrays(ctx, tx, text, p.columns[:width], parents, appendVersion(nil, excludedVersion))
+	return execArrays(ctx, tx, text, p.columns[:width], pkPrefixes, appendVersion(nil, excludedVersion))
 }
 
 // deletePolicyQuery returns the condition under which the row policies let this user delete a row, or no row if no
@@ -117,12 +117,12 @@ WHERE polrelid = to_regclass($1::text) AND polcmd IN ('d', '*')
 HAVING row_security_active(to_regclass($1::text))
   AND NOT EXISTS (SELECT FROM pg_rewrite WHERE ev_class = to_regclass($1::text) AND ev_type = '4' AND is_instead)`
 
-// findUndeletable returns a row of the parents that a row policy kept from being deleted, or nil.
+// findUndeletable returns a row of the PK prefixes that a row policy kept from being deleted, or nil.
 //
 // A DELETE skips such rows silently, but so does a soft-delete trigger, so the row count proves nothing. Instead,
 // this reads the policies and searches for a row that fails them.
 func (s postgres) findUndeletable(
-	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64,
+	ctx context.Context, q Queryer, p *plan, pkPrefixes [][]any, excludedVersion int64,
 ) ([]any, error) {
 	var policy string
 	if err := query(ctx, q, scanInto(&policy), deletePolicyQuery, p.quotedName); err != nil {
@@ -132,7 +132,7 @@ func (s postgres) findUndeletable(
 		return nil, nil
 	}
 
-	width := len(parents[0])
+	width := len(pkPrefixes[0])
 	text := s.undeletableSQL(p, width, policy, excludedVersion)
 	versionArgs := appendVersion(nil, excludedVersion)
 
@@ -141,18 +141,18 @@ func (s postgres) findUndeletable(
 		row, err = p.scanRow(rows, len(p.columns))
 		return err
 	}
-	err := queryArrays(ctx, q, scan, text, p.columns[:width], parents, versionArgs...)
+	err := queryArrays(ctx, q, scan, text, p.columns[:width], pkPrefixes, versionArgs...)
 	return row, err
 }
 
-// undeletableSQL selects one row of the parents that fails the condition in policy.
+// undeletableSQL selects one row of the PK prefixes that fails the condition in policy.
 func (s postgres) undeletableSQL(p *plan, width int, policy string, excludedVersion int64) string {
 	// A row that this transaction has modified did pass the policies, and then reached a soft-delete trigger.
 	const notModifiedByThisTransaction = "age(xmin) > 0"
 
 	columns := s.selectedColumns(p, len(p.columns))
 	return "SELECT " + commaList(columns) + " FROM " + p.quotedName +
-		" WHERE (" + commaList(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.sentParents(p, width) + ")" +
+		" WHERE (" + commaList(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.sentPKPrefixes(p, width) + ")" +
 		" AND " + notModifiedByThisTransaction +
 		" AND (" + policy + ") IS NOT TRUE" +
 		p.exceptVersion(excludedVersion != noVersion, bigintParameterAfter(width)) +

@@ -11,30 +11,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
-// The code below reads rows by parent, and returns their keys as stored. With a case-insensitive column, asking for Ann may
-// return ann. To learn which requested key each row matched, use a lookup (matchRows) instead.
+// The code below reads rows by PK prefix, and returns their keys as stored. With a case-insensitive column, asking for
+// Ann may return ann. To learn which requested key each row matched, use a lookup (matchRows) instead.
 
-// Read returns the rows of the given parents, which must be distinct and of equal length. The rows are sorted by
+// Read returns the rows of the given PK prefixes, which must be distinct and of equal length. The rows are sorted by
 // key with value.Compare. Each holds its key and column values, as returned by value.Type.FromDB or as an
 // Unreadable.
 //
-// If there are several parents and their rows exceed maxBytes, Read returns ErrTooLarge. It cancels the query to
+// If there are several PK prefixes and their rows exceed maxBytes, Read returns ErrTooLarge. It cancels the query to
 // stop early, which may close the connection.
-func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int) ([][]any, error) {
-	if err := t.checkParents(parents); err != nil {
+func (db *DB) Read(ctx context.Context, q Queryer, t *Table, pkPrefixes [][]any, maxBytes int) ([][]any, error) {
+	if err := t.checkPKPrefixes(pkPrefixes); err != nil {
 		return nil, err
 	}
-	if len(parents) == 0 {
+	if len(pkPrefixes) == 0 {
 		return nil, nil
 	}
 
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
-		out, err = readRows(ctx, q, p, parents, noVersion, maxBytes)
+		out, err = readRows(ctx, q, p, pkPrefixes, noVersion, maxBytes)
 		return err
 	})
 	if db.server.lacksCharacter(err) {
-		out, err = db.readEncodableParents(ctx, q, t, parents, maxBytes, err)
+		out, err = db.readEncodablePKPrefixes(ctx, q, t, pkPrefixes, maxBytes, err)
 	}
 	if err != nil {
 		return nil, err
@@ -47,42 +47,43 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, ma
 	return out, nil
 }
 
-// readEncodableParents recovers from readErr, an encoding error such as for an emoji in a LATIN1 database. A parent
-// that can't be encoded has no rows, so it is isolated by bisection and skipped.
-func (db *DB) readEncodableParents(
-	ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, readErr error,
+// readEncodablePKPrefixes recovers from readErr, an encoding error such as for an emoji in a LATIN1 database. A
+// PK prefix that can't be encoded has no rows, so it is isolated by bisection and skipped.
+func (db *DB) readEncodablePKPrefixes(
+	ctx context.Context, q Queryer, t *Table, pkPrefixes [][]any, maxBytes int, readErr error,
 ) ([][]any, error) {
-	if len(parents) > 1 {
-		return ReadHalves(parents, func(half [][]any) ([][]any, error) {
+	if len(pkPrefixes) > 1 {
+		return ReadHalves(pkPrefixes, func(half [][]any) ([][]any, error) {
 			return db.Read(ctx, q, t, half, maxBytes)
 		})
 	}
 
-	// The character is either in the parent or in a stored value. Reading only the key columns shows which.
+	// The character is either in the PK prefix or in a stored value. Reading only the key columns shows which.
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
-		_, err := readRows(ctx, q, p.keyPlan, parents, noVersion, maxBytes)
+		_, err := readRows(ctx, q, p.keyPlan, pkPrefixes, noVersion, maxBytes)
 		return err
 	})
 	if db.server.lacksCharacter(err) {
-		return nil, nil // the parent itself can't be encoded
+		return nil, nil // the PK prefix itself can't be encoded
 	}
 	return nil, readErr
 }
 
-// Keys returns a page of up to limit distinct parents. Pass nil as after for the first page, and then the last
-// parent of the previous page. The order is the database's, which may differ from value.Compare.
+// Keys returns a page of up to limit distinct PK prefixes. Pass nil as after for the first page, and then the last
+// PK prefix of the previous page. The order is the database's, which may differ from value.Compare.
 func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit int) ([][]any, error) {
 	switch {
-	case len(after) != 0 && len(after) != t.ParentWidth:
-		return nil, fmt.Errorf("flush: table %q: start key has %d values, expected %d", t.Name, len(after), t.ParentWidth)
+	case len(after) != 0 && len(after) != t.PKPrefixWidth:
+		return nil, fmt.Errorf("flush: table %q: start key has %d values, expected %d",
+			t.Name, len(after), t.PKPrefixWidth)
 	case limit < 1:
 		return nil, errors.New("flush: limit must be at least 1")
 	}
 
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read the keys of", func(q Queryer, p *plan) error {
-		return p.server.listParents(ctx, q, p, after, limit, func(rows *sql.Rows) error {
-			row, err := p.scanRow(rows, t.ParentWidth)
+		return p.server.listPKPrefixes(ctx, q, p, after, limit, func(rows *sql.Rows) error {
+			row, err := p.scanRow(rows, t.PKPrefixWidth)
 			if err != nil {
 				return err
 			}
@@ -127,20 +128,21 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 	return hasValue(mappingDefault) && sample[0] == value.PlainText(mappingDefault)
 }
 
-// readRows reads the plan's columns for all rows of the parents, in no particular order. It omits the rows that have
-// excludedVersion, unless that is noVersion. It returns ErrTooLarge only if the caller can retry with fewer parents.
+// readRows reads the plan's columns for all rows of the PK prefixes, in no particular order. It omits the rows that
+// have excludedVersion, unless that is noVersion. It returns ErrTooLarge only if the caller can retry with fewer
+// PK prefixes.
 func readRows(
-	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, maxBytes int,
+	ctx context.Context, q Queryer, p *plan, pkPrefixes [][]any, excludedVersion int64, maxBytes int,
 ) (out [][]any, err error) {
-	if len(parents) == 0 {
+	if len(pkPrefixes) == 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	canSplit := len(parents) > 1
+	canSplit := len(pkPrefixes) > 1
 	totalBytes := 0
-	err = p.server.readRows(ctx, q, p, parents, excludedVersion, func(rows *sql.Rows) error {
+	err = p.server.readRows(ctx, q, p, pkPrefixes, excludedVersion, func(rows *sql.Rows) error {
 		row, err := p.scanRow(rows, len(p.columns))
 		if err != nil {
 			return err

@@ -10,21 +10,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// readSQL selects the rows of parentCount parents. With excludesVersion, it omits the rows whose version equals the
-// last argument.
-func (sqlite) readSQL(p *plan, parentWidth, parentCount int, excludesVersion bool) string {
+// readSQL selects the rows of pkPrefixCount PK prefixes. With excludesVersion, it omits the rows whose version equals
+// the last argument.
+func (sqlite) readSQL(p *plan, pkPrefixWidth, pkPrefixCount int, excludesVersion bool) string {
 	// Without the table name, SQLite would treat the quoted name of a missing column as a string literal.
 	qualifier := p.quotedName + "."
 	columns := qualifier + strings.Join(p.quotedColumns, ", "+qualifier)
-	return "SELECT " + columns + " " + p.fromParents(parentWidth, parentCount, excludesVersion)
+	return "SELECT " + columns + " " + p.fromPKPrefixes(pkPrefixWidth, pkPrefixCount, excludesVersion)
 }
 
-// listParents reads up to limit distinct parents that sort after the given one.
-func (s sqlite) listParents(
+// listPKPrefixes reads up to limit distinct PK prefixes that sort after the given one.
+func (s sqlite) listPKPrefixes(
 	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
 ) error {
-	columns := commaList(p.keyColumns(p.table.ParentWidth))
-	text := "SELECT DISTINCT " + columns + " FROM " + p.quotedName + p.whereParentNotNull()
+	columns := commaList(p.keyColumns(p.table.PKPrefixWidth))
+	text := "SELECT DISTINCT " + columns + " FROM " + p.quotedName + p.wherePKPrefixNotNull()
 	if len(after) > 0 {
 		bounds := make([]string, len(after))
 		for i := range bounds {
@@ -38,7 +38,7 @@ func (s sqlite) listParents(
 	return query(ctx, q, scan, text, args...)
 }
 
-// lowerBoundSQL returns the SQL for after[i] in listParents, which is normally just a placeholder such as ?1.
+// lowerBoundSQL returns the SQL for after[i] in listPKPrefixes, which is normally just a placeholder such as ?1.
 func (s sqlite) lowerBoundSQL(p *plan, i int) string {
 	parameter := "?" + strconv.Itoa(i+1)
 	if p.columns[i].Type.Kind != value.Timestamp {

@@ -164,8 +164,8 @@ func removeMerges(columns []Column) []Column {
 	return plain
 }
 
-func (sqlite) deleteSQL(p *plan, width, parents int, excludesVersion bool) string {
-	return "DELETE " + p.fromParents(width, parents, excludesVersion)
+func (sqlite) deleteSQL(p *plan, width, pkPrefixes int, excludesVersion bool) string {
+	return "DELETE " + p.fromPKPrefixes(width, pkPrefixes, excludesVersion)
 }
 
 func (sqlite) readPositionCapacity(context.Context, Queryer) (capacity, error) {

@@ -71,11 +71,11 @@ func (p *plan) conflictSQL(action onConflict, excluded string) string {
 	return prefix + "UPDATE SET " + set
 }
 
-// whereParentNotNull excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
-// would break keyset pagination.
-func (p *plan) whereParentNotNull() string {
-	parentColumns := p.keyColumns(p.table.ParentWidth)
-	return " WHERE " + strings.Join(parentColumns, " IS NOT NULL AND ") + " IS NOT NULL"
+// wherePKPrefixNotNull excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis
+// key, and would break keyset pagination.
+func (p *plan) wherePKPrefixNotNull() string {
+	pkPrefixColumns := p.keyColumns(p.table.PKPrefixWidth)
+	return " WHERE " + strings.Join(pkPrefixColumns, " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
 // A write to a versioned table always stores a version, but a read or delete chooses whether to exclude one:
@@ -114,9 +114,9 @@ func repeated(item string, n int) string {
 // valueLists is embedded by mysql and sqlite, which use multi-row VALUES lists, with one parameter per value.
 type valueLists struct{ defaults }
 
-// maxParents limits the parents in one WHERE clause, as in user_id IN (?, ?, ...). At 1,000 or more, a server may turn
-// the list into a subquery.
-const maxParents = 100
+// maxPKPrefixes limits the PK prefixes in one WHERE clause, as in user_id IN (?, ?, ...). At 1,000 or more, a server
+// may turn the list into a subquery.
+const maxPKPrefixes = 100
 
 // sendRows runs an INSERT or UPDATE with as many rows at a time as limit allows. text(n) returns its SQL for n rows.
 func (valueLists) sendRows(
@@ -138,29 +138,29 @@ func (valueLists) sendRows(
 	return statement.execAll(ctx, tx, rows)
 }
 
-// deleteRows deletes the rows of the parents, except those that have excludedVersion. noVersion excludes none.
+// deleteRows deletes the rows of the PK prefixes, except those that have excludedVersion. noVersion excludes none.
 func (valueLists) deleteRows(
-	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
+	ctx context.Context, tx *sql.Tx, p *plan, pkPrefixes [][]any, excludedVersion int64,
 ) (int64, error) {
-	width := len(parents[0])
+	width := len(pkPrefixes[0])
 	excludesVersion := excludedVersion != noVersion
 	statement := groupedStatement{
 		text:       func(n int) string { return p.server.deleteSQL(p, width, n, excludesVersion) },
 		appendItem: p.appendWritten,
 		finalArgs:  appendVersion(nil, excludedVersion),
-		maxItems:   maxParents,
+		maxItems:   maxPKPrefixes,
 		maxBytes:   maxStatementBytes,
 	}
-	return statement.execAll(ctx, tx, parents)
+	return statement.execAll(ctx, tx, pkPrefixes)
 }
 
-// readRows calls scan for each row of the parents, except those that have excludedVersion. noVersion excludes none.
+// readRows calls scan for each row of the PK prefixes, except those that have excludedVersion. noVersion excludes none.
 func (valueLists) readRows(
-	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error,
+	ctx context.Context, q Queryer, p *plan, pkPrefixes [][]any, excludedVersion int64, scan func(*sql.Rows) error,
 ) error {
-	width := len(parents[0])
+	width := len(pkPrefixes[0])
 	excludesVersion := excludedVersion != noVersion
-	return forEachGroup(parents, maxParents, maxStatementBytes, func(group [][]any) error {
+	return forEachGroup(pkPrefixes, maxPKPrefixes, maxStatementBytes, func(group [][]any) error {
 		text := p.server.readSQL(p, width, len(group), excludesVersion)
 		args := appendVersion(p.flattenArguments(group), excludedVersion)
 		return query(ctx, q, scan, text, args...)
@@ -217,19 +217,19 @@ func (p *plan) valuesSQL(rows int) string {
 	return "VALUES " + repeated(row, rows)
 }
 
-// fromParents returns clauses such as "FROM t WHERE user_id IN (?, ?)", for two parents of one column each.
-func (p *plan) fromParents(parentWidth, parentCount int, excludesVersion bool) string {
-	condition := p.parentsCondition(parentWidth, parentCount) + p.exceptVersion(excludesVersion, "?")
+// fromPKPrefixes returns clauses such as "FROM t WHERE user_id IN (?, ?)", for two PK prefixes of one column each.
+func (p *plan) fromPKPrefixes(pkPrefixWidth, pkPrefixCount int, excludesVersion bool) string {
+	condition := p.pkPrefixesCondition(pkPrefixWidth, pkPrefixCount) + p.exceptVersion(excludesVersion, "?")
 	return "FROM " + p.quotedName + " WHERE " + condition
 }
 
-// parentsCondition returns a condition that matches parentCount parents. It avoids (a, b) IN (...), for which these
-// databases don't use the index.
-func (p *plan) parentsCondition(parentWidth, parentCount int) string {
-	if parentWidth == 1 {
-		return p.quotedColumns[0] + " IN (" + repeated("?", parentCount) + ")"
+// pkPrefixesCondition returns a condition that matches pkPrefixCount PK prefixes. It avoids (a, b) IN (...), for which
+// these databases don't use the index.
+func (p *plan) pkPrefixesCondition(pkPrefixWidth, pkPrefixCount int) string {
+	if pkPrefixWidth == 1 {
+		return p.quotedColumns[0] + " IN (" + repeated("?", pkPrefixCount) + ")"
 	}
-	return "(" + anyKeyCondition(p.keyColumns(parentWidth), parentCount) + ")"
+	return "(" + anyKeyCondition(p.keyColumns(pkPrefixWidth), pkPrefixCount) + ")"
 }
 
 // anyKeyCondition returns "(a = ? AND b = ?) OR ..." with n alternatives.
@@ -238,7 +238,7 @@ func anyKeyCondition(columns []string, n int) string {
 	return strings.Repeat(match+" OR ", n-1) + match
 }
 
-// A groupedStatement is a statement that takes a variable number of items, which are rows or parents. If they don't
+// A groupedStatement is a statement that takes a variable number of items, which are rows or PK prefixes. If they don't
 // all fit, it runs once for each group of them.
 type groupedStatement struct {
 	text       func(items int) string       // returns the SQL for a group of this size

@@ -47,9 +47,9 @@ func TestCheckValidatesTable(t *testing.T) {
 		"long key": {
 			change: func(tab *dialect.Table) { tab.Key = make([]dialect.Column, 17) }, want: "17 key columns",
 		},
-		"no parent":   {change: func(tab *dialect.Table) { tab.ParentWidth = 0 }, want: "0 of 2"},
-		"long parent": {change: func(tab *dialect.Table) { tab.ParentWidth = 3 }, want: "3 of 2"},
-		"no type":     {change: func(tab *dialect.Table) { tab.Columns[0].Type = value.Type{} }, want: `"v"`},
+		"no PK prefix":   {change: func(tab *dialect.Table) { tab.PKPrefixWidth = 0 }, want: "0 of 2"},
+		"long PK prefix": {change: func(tab *dialect.Table) { tab.PKPrefixWidth = 3 }, want: "3 of 2"},
+		"no type":        {change: func(tab *dialect.Table) { tab.Columns[0].Type = value.Type{} }, want: `"v"`},
 		"half a type": {
 			change: func(tab *dialect.Table) { tab.Columns[0].Type = value.Type{Kind: value.Decimal} }, want: `"v"`,
 		},
@@ -61,7 +61,7 @@ func TestCheckValidatesTable(t *testing.T) {
 			change: func(tab *dialect.Table) { tab.Key[0] = keyColumn(value.Type{Kind: value.Timestamp}) },
 			want:   "can't be in a key",
 		},
-		"several problems": {change: func(tab *dialect.Table) { tab.Name, tab.ParentWidth = "", 0 }, want: "0 of 2"},
+		"several problems": {change: func(tab *dialect.Table) { tab.Name, tab.PKPrefixWidth = "", 0 }, want: "0 of 2"},
 	} {
 		tab := good()
 		c.change(tab)

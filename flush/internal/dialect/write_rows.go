@@ -63,7 +63,7 @@ func (w *writer) writeChunk(ctx context.Context, rows, compared [][]any, outcome
 	if err := w.markRowsToSkip(ctx, rows, compared, outcomes); err != nil {
 		return err
 	}
-	// failsIfBusy is set when a parent's rows are replaced together, so that none of them may be left for later.
+	// failsIfBusy is set when a PK prefix's rows are replaced together, so that none of them may be left for later.
 	if w.failsIfBusy && slices.Contains(outcomes, Busy) {
 		return ErrBusy
 	}

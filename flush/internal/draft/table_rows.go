@@ -118,10 +118,10 @@ func cellsOf(sampled []sampleRow) [][]any {
 // result is only suitable for reading.
 func (t *table) toDialect(key, others []column) *dialect.Table {
 	converted := &dialect.Table{
-		Name:        t.name,
-		ParentWidth: len(key), // rows are looked up by all of the key's columns
-		KeepsRows:   true,     // with Insert, this allows a table without a key
-		Write:       dialect.Update,
+		Name:          t.name,
+		PKPrefixWidth: len(key), // rows are looked up by all of the key's columns
+		KeepsRows:     true,     // with Insert, this allows a table without a key
+		Write:         dialect.Update,
 	}
 	// An update needs both a row key and a column to set.
 	if len(key) == 0 || len(others) == 0 {

@@ -6,7 +6,7 @@
 //   - A change (batch.Change) is what one Redis key or entry writes. It can consist of several table rows.
 //   - A table row is a []any of cells: first the primary key, and then the other mapped columns. A stored row is a
 //     table row that was read from the database.
-//   - A parent key is the leading part of a primary key that comes from the Redis key, such as 7 for the set friends:7.
+//   - A PK prefix is the leading part of a primary key that comes from the Redis key, such as 7 for the set friends:7.
 //   - A preview holds the changes that a worker would build from some Redis keys. Reading it writes nothing.
 //   - A mismatch is a difference that one comparison has seen. It becomes a finding if a later comparison confirms it,
 //     and its Redis key isn't dirty.

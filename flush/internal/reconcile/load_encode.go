@@ -40,31 +40,31 @@ func (t *tableLoader) encodePage(page [][]any) []*unit {
 //   - Without it, one item: the member ann of friends:7.
 func (t *tableLoader) firstUnit(page [][]any) *unit {
 	mapper := t.route.Mapper
-	parent := t.parentKeyOf(page[0])
-	key := batch.DirtyKey{Mark: ledger.Mark{Key: mapper.KeyName(parent)}}
+	pkPrefix := t.pkPrefixOf(page[0])
+	key := batch.DirtyKey{Mark: ledger.Mark{Key: mapper.KeyName(pkPrefix)}}
 	if !mapper.ExactKey {
 		return &unit{key: key, stored: page[:1], item: mapper.Encode(page[0])}
 	}
 
-	// CompareKeys ignores the cells of a row that come after the parent key.
+	// CompareKeys ignores the cells of a row that come after the PK prefix.
 	rowCount := 1
-	for rowCount < len(page) && rows.CompareKeys(parent, page[rowCount]) == 0 {
+	for rowCount < len(page) && rows.CompareKeys(pkPrefix, page[rowCount]) == 0 {
 		// All unreadable values compare as equal, so an excepted row could otherwise hide an unloadable one.
-		if t.route.ExceptsRow(parent) != t.route.ExceptsRow(page[rowCount]) {
+		if t.route.ExceptsRow(pkPrefix) != t.route.ExceptsRow(page[rowCount]) {
 			break
 		}
 		rowCount++
 	}
-	key.Parent = parent
+	key.PKPrefix = pkPrefix
 	return &unit{key: key, stored: page[:rowCount]}
 }
 
-func (t *tableLoader) parentKeyOf(row []any) []any { return row[:t.route.Table.ParentWidth] }
+func (t *tableLoader) pkPrefixOf(row []any) []any { return row[:t.route.Table.PKPrefixWidth] }
 
 // belongsToMapping reports whether the mapping could have written a unit's rows. A table may hold other rows too.
 func (t *tableLoader) belongsToMapping(u *unit) bool {
 	firstRow := u.stored[0]
-	if t.route.ExceptsRow(t.parentKeyOf(firstRow)) {
+	if t.route.ExceptsRow(t.pkPrefixOf(firstRow)) {
 		return false
 	}
 	if u.isItem() && !t.representsEntry(firstRow) {
@@ -73,7 +73,7 @@ func (t *tableLoader) belongsToMapping(u *unit) bool {
 
 	// Even if a primary key can't be converted to its mapped type, the database may consider it equal to one that a
 	// worker writes. Keep the unit, so that encodeUnit reports it.
-	if slices.ContainsFunc(t.parentKeyOf(firstRow), isUnreadable) {
+	if slices.ContainsFunc(t.pkPrefixOf(firstRow), isUnreadable) {
 		return true
 	}
 	return t.mapsBackToRows(u)
@@ -104,18 +104,18 @@ func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	if u.isItem() {
 		return r.WriterOf(u.item.Name) == r
 	}
-	parent, bad := r.Mapper.ParentKey(parts)
-	return bad == nil && rows.CompareKeys(parent, u.key.Parent) == 0
+	pkPrefix, bad := r.Mapper.PKPrefix(parts)
+	return bad == nil && rows.CompareKeys(pkPrefix, u.key.PKPrefix) == 0
 }
 
 // encodeUnit prepares a unit for writing. It returns the reason if the unit can't be loaded, and otherwise nil.
 func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	mapper := t.route.Mapper
-	if parent := t.parentKeyOf(u.stored[0]); slices.ContainsFunc(parent, isUnreadable) {
+	if pkPrefix := t.pkPrefixOf(u.stored[0]); slices.ContainsFunc(pkPrefix, isUnreadable) {
 		// There is no valid Redis key to report, so show the pattern.
 		u.key.Key = mapper.Keys.Text
 		const format = "primary key %v does not match the mapping's types or formats: map it as text"
-		return &rows.BadValue{Reason: fmt.Sprintf(format, parent)}
+		return &rows.BadValue{Reason: fmt.Sprintf(format, pkPrefix)}
 	}
 
 	for _, row := range u.stored {

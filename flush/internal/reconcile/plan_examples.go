@@ -55,20 +55,20 @@ func describeNewValues(change *batch.Change) []ColumnChange {
 	return columns
 }
 
-// shownCells returns the range of a new row's cells that an example shows. A row consists of the parent key,
+// shownCells returns the range of a new row's cells that an example shows. A row consists of the PK prefix,
 // the rest of the primary key, and then the other columns.
 func shownCells(r *route.Route) (start, end int) {
-	parentKeyEnd := r.Table.ParentWidth
+	pkPrefixEnd := r.Table.PKPrefixWidth
 	primaryKeyEnd := len(r.Table.Key)
 	rowEnd := r.Mapper.Width()
 
 	switch {
-	case parentKeyEnd < primaryKeyEnd:
+	case pkPrefixEnd < primaryKeyEnd:
 		// Each element has its own row, as the members of the set friends:7 do. Show only the element.
-		return parentKeyEnd, primaryKeyEnd
+		return pkPrefixEnd, primaryKeyEnd
 	case r.IsMirror:
 		// The Redis key already shows the primary key.
-		return parentKeyEnd, rowEnd
+		return pkPrefixEnd, rowEnd
 	default:
 		return 0, rowEnd
 	}

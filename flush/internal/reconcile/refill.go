@@ -49,8 +49,8 @@ func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (
 
 // countMissingInTable adds to result the Redis keys that are missing for the rows of a mapping's table.
 func (l *loader) countMissingInTable(ctx context.Context, r *route.Route, result *Refill) error {
-	return l.eachParentPage(ctx, r, func(parentKeys [][]any) error {
-		redisKeys := l.expectedRedisKeys(r, parentKeys)
+	return l.eachPKPrefixPage(ctx, r, func(pkPrefixes [][]any) error {
+		redisKeys := l.expectedRedisKeys(r, pkPrefixes)
 		if err := l.countMissing(ctx, redisKeys, result); err != nil {
 			return err
 		}
@@ -59,17 +59,17 @@ func (l *loader) countMissingInTable(ctx context.Context, r *route.Route, result
 	})
 }
 
-// expectedRedisKeys returns the Redis keys from which r would write the rows with these parent keys. It skips
+// expectedRedisKeys returns the Redis keys from which r would write the rows with these PK prefixes. It skips
 // the rows that no Redis key of r can map to.
-func (l *loader) expectedRedisKeys(r *route.Route, parentKeys [][]any) []string {
+func (l *loader) expectedRedisKeys(r *route.Route, pkPrefixes [][]any) []string {
 	var redisKeys []string
-	for _, parentKey := range parentKeys {
-		if slices.ContainsFunc(parentKey, isUnreadable) {
+	for _, pkPrefix := range pkPrefixes {
+		if slices.ContainsFunc(pkPrefix, isUnreadable) {
 			continue // a stored value can't be converted to the type that the mapping gives its column
 		}
 
 		// Another mapping's pattern may take precedence for this name.
-		redisKey := r.Mapper.KeyName(parentKey)
+		redisKey := r.Mapper.KeyName(pkPrefix)
 		if owner, _ := l.Job.Routes.Match(redisKey); owner == r {
 			redisKeys = append(redisKeys, redisKey)
 		}

@@ -67,7 +67,7 @@ func (rc *Reconciler) readStored(
 		primaryKeys[i] = changes[i].PrimaryKey()
 	}
 	if first.Route.IsMirror {
-		// A mirror's Redis key owns all rows under its parent key, so there may be several.
+		// A mirror's Redis key owns all rows under its PK prefix, so there may be several.
 		return rc.readByPrefix(ctx, t, primaryKeys)
 	}
 	return rc.lookUpRows(ctx, t, primaryKeys)

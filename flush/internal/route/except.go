@@ -16,14 +16,14 @@ func (r *Route) Excepts(key string) bool {
 	return false
 }
 
-// ExceptsRow reports whether the stored rows with this parent key are those of an excepted Redis key.
-func (r *Route) ExceptsRow(parentKey []any) bool {
+// ExceptsRow reports whether the stored rows with this PK prefix are those of an excepted Redis key.
+func (r *Route) ExceptsRow(pkPrefix []any) bool {
 	if len(r.Except) == 0 {
 		return false
 	}
 
 	// An exception often doesn't fit the mapped type, such as "total" in a text column that is mapped as a date.
-	cells := slices.Clone(parentKey)
+	cells := slices.Clone(pkPrefix)
 	for i, cell := range cells {
 		if unreadable, ok := cell.(dialect.Unreadable); ok {
 			cells[i] = unreadable.Stored()

@@ -12,8 +12,8 @@
 //   - A part is a placeholder in a [Pattern], such as {id}, or the text that it matches.
 //   - A column's origin is the piece of the item that it reads, such as a key part or a hash field. To resolve a column
 //     is to determine its origin.
-//   - The parent key consists of the primary key columns that come from the Redis key's name. A mapping has an exact
-//     key if Redis keys and parent keys correspond one to one (Layout.ExactKey).
+//   - The PK prefix consists of the primary key columns that come from the Redis key's name. A mapping has an exact
+//     key if Redis keys and PK prefixes correspond one to one (Layout.ExactKey).
 //   - A carrier is a field whose JSON contains a column's value, such as "data" for a column that reads "data.sku".
 //   - Wrapping is what a JSON serializer adds to a value, such as quotes or a Java class name. See [Quoting].
 //   - A near miss is a missing field that seems to exist with a different spelling or nesting.

@@ -82,7 +82,7 @@ func (m *Mapper) fieldColumnsOutermostFirst() []int {
 	return sorted
 }
 
-// KeyName returns the Redis key that a row belongs to. row may be just the parent key.
+// KeyName returns the Redis key that a row belongs to. row may be just the PK prefix.
 func (m *Mapper) KeyName(row []any) string { return m.fillPattern(row, fromKeyPart) }
 
 // composeText rebuilds an item's name or value from a row. It uses wholeColumn, which stores the entire text. If

@@ -50,7 +50,7 @@ func TestCompareRowIgnoresScoreFormat(t *testing.T) {
 	t.Parallel()
 	shape, _ := ShapeOf(SortedSet)
 	layout := Layout{Shape: shape, Keys: &Pattern{Parts: []string{"id"}}, ExactKey: true}
-	key := []Column{{Field: "id", IsParent: true}, {Field: "member"}}
+	key := []Column{{Field: "id", InPKPrefix: true}, {Field: "member"}}
 	m, _ := NewMapper(layout, key, []Column{{Field: "score"}})
 
 	for text, differences := range map[string]int{"0.1": 0, "0.10000000000000001": 0, "0.2": 1, "": 1} {

@@ -17,7 +17,7 @@ func (s *SQL) MayShareRows(ctx context.Context, r *route.Route, redisKeys []stri
 		placeholders, _ := r.Match(key)
 		return slices.ContainsFunc(placeholders, func(text string) bool { return strings.HasSuffix(text, " ") })
 	})
-	width := r.Table.ParentWidth
+	width := r.Table.PKPrefixWidth
 	if r.DeletesEntries {
 		width = r.Mapper.OwnerWidth
 	}
@@ -41,8 +41,8 @@ func (s *SQL) SharesRows(ctx context.Context, r *route.Route, prefix []any, redi
 	var prefixes [][]any
 	for _, key := range redisKeys {
 		placeholders, _ := r.Match(key)
-		if parent, bad := r.Mapper.ParentKey(placeholders); bad == nil {
-			prefixes = append(prefixes, parent)
+		if pkPrefix, bad := r.Mapper.PKPrefix(placeholders); bad == nil {
+			prefixes = append(prefixes, pkPrefix)
 		}
 	}
 	others, err := s.readKeys(ctx, r, prefixes)
