@@ -44,6 +44,7 @@ func TestSearchForParentsWithChangeCapture(t *testing.T) {
 			}
 			parent.StartWorker("parent", parent.Sink, nil)
 			awaitFollowing(parent, "notifications")
+			child.WaitForScans() // its first scan finds no key "views", and runs a SCAN to suggest a similar one
 			scansBefore := scanCalls(env)
 
 			if tc.losesNotifications {
