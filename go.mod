@@ -16,7 +16,7 @@ require (
 	github.com/prometheus/client_golang v1.20.5
 	github.com/redis/go-redis/v9 v9.20.0 // 9.19 hangs for ever when it leaves a silent Sentinel; earlier ones lack options or can deadlock while they connect
 	github.com/redis/rueidis v1.0.77 // SentinelOption.TopologyRefreshInterval, without which a silent Sentinel costs all leases
-	github.com/spf13/cobra v1.8.1
+	github.com/spf13/cobra v1.9.1 // before 1.9, bash completion runs shell code in lock and job names; 1.9.0 changed the type of completion functions
 	github.com/spf13/pflag v1.0.7 // NotExistError and InvalidValueError
 	github.com/yuin/gopher-lua v1.1.1
 	go.opentelemetry.io/otel v1.34.0
