@@ -3,7 +3,7 @@ package worker
 import "context"
 
 // PassOnce runs a single pass. Unlike Pass, it doesn't scan first, or wait for locked and missing rows.
-func (s *Session) PassOnce(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx) }
+func (s *Session) PassOnce(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx, untilIdle) }
 
 // SkipEntryRetryDelay makes the next pass reload the waiting entries, which it then retries immediately.
 func (s *Session) SkipEntryRetryDelay() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 )
 
 // A pipeline keeps Redis and the database busy at the same time. While the database writes one batch, Redis
@@ -16,14 +17,24 @@ import (
 // can run a check for data loss, or advance the searches for missing parent rows.
 type pipeline struct {
 	session    *Session
-	shouldStop func() bool // reports whether to stop reading ahead
+	shouldStop stopCondition
 
 	toWrite *pendingBatch // the batch that is read but not yet written, if any
 	toAck   *receipt      // the batch that is written but not yet acknowledged, if any
 }
 
+// A stopCondition reports whether b should be the pipeline's last batch, although more changes are probably pending.
+type stopCondition func(b *pendingBatch) bool
+
+func untilIdle(*pendingBatch) bool { return false }
+
+func stopAfter(limit time.Duration) stopCondition {
+	began := time.Now()
+	return func(*pendingBatch) bool { return time.Since(began) >= limit }
+}
+
 // flushBatches flushes batches until no changes are pending, or shouldStop returns true.
-func (s *Session) flushBatches(ctx, work context.Context, shouldStop func() bool) error {
+func (s *Session) flushBatches(ctx, work context.Context, shouldStop stopCondition) error {
 	first, err := s.readAlone(work)
 	if err != nil {
 		return err
@@ -103,7 +114,7 @@ func (p *pipeline) advance(ctx, work context.Context) error {
 	session := p.session
 	previous := p.toAck
 	current := p.toWrite
-	readNext := current.hasNext && !p.shouldStop()
+	readNext := current.hasNext && !p.shouldStop(current)
 	// The write adjusts the batch size, so reading it in the other goroutine would be a data race.
 	size := session.sizer.BatchSize()
 

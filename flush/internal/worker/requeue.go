@@ -54,7 +54,7 @@ func (s *Session) heldSetsToRequeue(page *ledger.Page) []string {
 }
 
 // requeueDuringBacklog requeues waiting marks in the middle of a pass. They are normally requeued when a pass starts,
-// but under constant load a pass may never end. next is the batch that was read ahead, or nil.
+// but under constant load a pass lasts for seconds. next is the batch that was read ahead, or nil.
 func (s *Session) requeueDuringBacklog(ctx context.Context, next *pendingBatch) error {
 	if next == nil || !next.isFull {
 		return nil

@@ -42,7 +42,11 @@ func (s *Session) rewriteAll(ctx, work context.Context) error {
 func (s *Session) freeMemory(ctx, work context.Context, fullErr error) error {
 	flushed := func() int { return s.total.Keys + s.total.Taken + s.total.Dropped + s.total.Parked }
 	before := flushed()
-	if err := s.flushBatches(ctx, work, func() bool { return flushed() >= before+rewriteStep }); err != nil {
+	isOver := stopAfter(maxPassTime)
+	shouldStop := func(b *pendingBatch) bool {
+		return flushed() >= before+rewriteStep || flushed() > before && isOver(b)
+	}
+	if err := s.flushBatches(ctx, work, shouldStop); err != nil {
 		return err
 	}
 	if flushed() == before {
@@ -51,9 +55,10 @@ func (s *Session) freeMemory(ctx, work context.Context, fullErr error) error {
 	return context.Cause(ctx)
 }
 
-// flushRewriteStep flushes the keys that rewriteAll has just marked. The application marks keys too, so the dirty set
-// may never be empty. The step therefore ends after twice as many keys as were marked.
+// flushRewriteStep flushes the keys that rewriteAll has just marked. The application keeps writing, so the worker
+// may never be idle. The step therefore ends once the dirty keys no longer fill a batch, or after twice as many keys
+// as were marked.
 func (s *Session) flushRewriteStep(ctx, work context.Context, marked int) error {
 	limit := s.total.Keys + 2*marked
-	return s.flushBatches(ctx, work, func() bool { return s.total.Keys >= limit })
+	return s.flushBatches(ctx, work, func(b *pendingBatch) bool { return !b.hasMoreMarks || s.total.Keys >= limit })
 }

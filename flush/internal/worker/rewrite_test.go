@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // restoreDatabase flushes a change of player 1, and then returns the database to its state before that change.
@@ -59,4 +60,29 @@ func TestRewriteFailsIfFlushingFreesNoMemory(t *testing.T) {
 
 	assert.ErrorContains(t, err, "OOM")
 	assert.True(t, env.ReadStatus().Rewriting)
+}
+
+func TestRewriteFinishesWhileQueueIsNeverEmpty(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	const players, maxBatches = 25_000, 200 // more players than one step of the rewrite
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), flushtest.LogQueue())
+	env.Config.Batch = 1000
+	restoreDatabase(env)
+	env.DoMany(players, func(i int) []any { return []any{"HSET", fmt.Sprint("player:", i+1), "name", "Ann"} })
+	push := func(n int) { env.DoMany(n, func(int) []any { return []any{"RPUSH", "log", "x"} }) }
+	push(3 * env.Config.Batch)
+	batches := 0
+	env.Config.Trace.Read = func(int) {
+		if batches < maxBatches && env.ReadStatus().Rewriting {
+			batches++
+			push(env.Config.Batch)
+			env.DoMarked("log", "RPUSH", "x")
+		}
+	}
+
+	env.RunPass()
+
+	assert.NotEqual(t, batches, maxBatches, "the rewrite only ended when the application stopped writing")
+	env.AssertRows("SELECT count(*) FROM player", fmt.Sprint(players))
 }
