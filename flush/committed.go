@@ -17,12 +17,8 @@ func adaptCommitted(hook func([]Row), mappings []Mapping) func([]batch.Change) {
 	}
 
 	return func(changes []batch.Change) {
-		var rows []Row
+		rows := make([]Row, 0, len(changes))
 		for _, change := range changes {
-			// Unchanged rows count, because an earlier worker may have crashed between writing and reporting them.
-			if outcome := change.Outcome(); outcome != batch.Written && outcome != batch.Unchanged {
-				continue
-			}
 			export := func(cells []any) []any { return exportCells(cells, keyPositions[change.Route.Rank]) }
 			change.Cells = export(change.Cells)
 			change.Set = lists.Map(change.Set, export)
@@ -31,9 +27,7 @@ func adaptCommitted(hook func([]Row), mappings []Mapping) func([]batch.Change) {
 			row.origin = nil // the hook may keep the row, which must not keep the batch in memory
 			rows = append(rows, row)
 		}
-		if len(rows) > 0 {
-			hook(rows)
-		}
+		hook(rows)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"io"
 	"slices"
 	"testing"
 
@@ -165,4 +166,65 @@ func TestCommittedRunsAfterCommitAndIncludesUnchangedRows(t *testing.T) {
 
 		assert.SliceEqual(t, visible, []string{"1", "2", "2"})
 	}, players)
+}
+
+// A lossySink commits its next write but reports a failure, if losesReply is set.
+type lossySink struct {
+	*flush.SQL
+	losesReply bool
+}
+
+type lossyTerm struct {
+	flush.Term
+	sink *lossySink
+}
+
+func (s *lossySink) Claim(ctx context.Context, job string, holder sqlfence.Holder) (flush.Term, error) {
+	term, err := s.SQL.Claim(ctx, job, holder)
+	return lossyTerm{Term: term, sink: s}, err
+}
+
+func (t lossyTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
+	if err := t.Term.Write(ctx, number, rows); err != nil || !t.sink.losesReply {
+		return err
+	}
+	t.sink.losesReply = false
+	return io.ErrUnexpectedEOF
+}
+
+func TestCommittedReportsUnchangedEntriesOnce(t *testing.T) {
+	t.Parallel()
+	board := flushtest.Leaderboard()
+	board.Create = false
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE board (name varchar(20) PRIMARY KEY, points bigint CHECK (points < 100))")
+		reported := recordCommitted(env)
+		sink := &lossySink{SQL: env.Sink}
+		engine, err := flush.New(env.Conn, sink, env.Config)
+		env.RequireNoError(err)
+		session := env.Begin(engine)
+		flushScores := func(args ...string) []string {
+			env.DoMarked("board", "ZADD", args...)
+			env.PassUntilFlushed(session)
+			return reported()
+		}
+		assert.Len(t, flushScores("1", "ann", "1", "bob", "1", "cy"), 3)
+
+		assert.SliceEqual(t, flushScores("2", "ann"), []string{"[ann] [2] []"})
+
+		env.Exec("UPDATE board SET points = 9 WHERE name = 'bob'")
+		assert.SliceEqual(t, flushScores("3", "ann"), []string{"[ann] [3] []", "[bob] [1] []"}, "after an edit in SQL")
+
+		env.Exec("UPDATE board SET points = 9 WHERE name = 'bob'")
+		env.DoMarked("board", "ZADD", "4", "ann")
+		sink.losesReply = true
+		_, err = session.Pass(t.Context())
+		assert.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		assert.SliceEqual(t, flushScores("4", "ann"), []string{"[ann] [4] []", "[bob] [1] []"}, "after a lost reply")
+
+		assert.SliceEqual(t, flushScores("5", "ann", "500", "dee"), []string{"[ann] [5] []"}, "after a rollback")
+
+		session = env.NewSession()
+		assert.Len(t, flushScores("6", "ann"), 3, "after a takeover")
+	}, board)
 }

@@ -44,7 +44,7 @@ func (s *SQL) IsRefusedAtCommit(err error) bool {
 	if errors.Is(err, dialect.ErrSkipped) {
 		return false
 	}
-	return !failedBeforeCommit(err)
+	return !FailedBeforeCommit(err)
 }
 
 // IsTooSlow reports whether the statements of Write took too long, and it has written nothing.
@@ -52,11 +52,11 @@ func (s *SQL) IsTooSlow(err error) bool {
 	if errors.Is(err, errTooSlow) {
 		return true
 	}
-	return failedBeforeCommit(err) && s.Tables.IsTimeout(err, s.ErrorCodeOf)
+	return FailedBeforeCommit(err) && s.Tables.IsTimeout(err, s.ErrorCodeOf)
 }
 
-// failedBeforeCommit reports whether Write rolled back while it was writing the changes.
-func failedBeforeCommit(err error) bool { return errors.As(err, new(rolledBack)) }
+// FailedBeforeCommit reports whether Write rolled back while it was writing the changes.
+func FailedBeforeCommit(err error) bool { return errors.As(err, new(rolledBack)) }
 
 // findHiddenCause returns an error to report instead of rejection, if r's write was too large for the server, if a
 // trigger blocks all writes, or if the write omits a required column. r may be nil.

@@ -47,6 +47,7 @@ func (s *Session) runTransaction(ctx context.Context, tx transaction) txResult {
 
 	result := txResult{transaction: tx, took: time.Since(began), err: err}
 	s.traceTransaction(result)
+	s.traceCommit(result)
 	return result
 }
 

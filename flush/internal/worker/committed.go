@@ -1,0 +1,69 @@
+package worker
+
+import (
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
+)
+
+// A commitFilter selects the changes to report to Trace.Committed.
+//
+// An unchanged row is reported once per epoch, because an earlier worker may have crashed between writing and reporting
+// it. It isn't reported again when another entry of its Redis key changes.
+type commitFilter struct {
+	// inDoubt has the identity hashes of repeated items whose rows a failed transaction may have corrected. If it
+	// committed after all, the retry finds them unchanged.
+	inDoubt map[uint64]bool
+}
+
+// traceCommit reports the outcome of a transaction to Trace.Committed.
+func (s *Session) traceCommit(tx txResult) {
+	if s.trace.Committed == nil || sink.FailedBeforeCommit(tx.err) {
+		return
+	}
+	if tx.err != nil {
+		s.commits.recordDoubt(tx.changes)
+		return
+	}
+	if changes := s.commits.selectNew(tx.changes); len(changes) > 0 {
+		s.trace.Committed(changes)
+	}
+}
+
+func (f *commitFilter) recordDoubt(changes []batch.Change) {
+	if f.inDoubt == nil {
+		f.inDoubt = make(map[uint64]bool)
+	}
+	for i := range changes {
+		if change := &changes[i]; change.IsRepeated && change.Outcome() == batch.Written {
+			identity, _ := change.Item.Hashes()
+			f.inDoubt[identity] = true
+		}
+	}
+}
+
+// selectNew returns the committed changes whose rows the hook may not know yet.
+func (f *commitFilter) selectNew(changes []batch.Change) []batch.Change {
+	var selected []batch.Change
+	for i := range changes {
+		change := &changes[i]
+		outcome := change.Outcome()
+		if outcome != batch.Written && outcome != batch.Unchanged {
+			continue
+		}
+		wasInDoubt := f.clearDoubt(change)
+		if outcome == batch.Written || !change.IsRepeated || wasInDoubt {
+			selected = append(selected, *change)
+		}
+	}
+	return selected
+}
+
+func (f *commitFilter) clearDoubt(change *batch.Change) (wasInDoubt bool) {
+	if len(f.inDoubt) == 0 || change.Item == nil {
+		return false
+	}
+	identity, _ := change.Item.Hashes()
+	wasInDoubt = f.inDoubt[identity]
+	delete(f.inDoubt, identity)
+	return wasInDoubt
+}
