@@ -107,3 +107,29 @@ func TestLeaderReportsRecoveryBeforeNextTick(t *testing.T) {
 		assert.Equal(t, len(a.scheduler.unable()), 0)
 	})
 }
+
+func TestUnableHostYieldsToTriggerIfPeerCanRunIt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		hasPeer bool
+		want    string
+	}{
+		"healthy peer": {hasPeer: true, want: "a 1m0s@1m0s, a 1m0s@2m0s, b !2m0s@2m1s"},
+		"no peer":      {want: "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@7m1s, a !2m0s@7m2s"},
+	} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+			report := Job{Name: "report", When: Cron("1 0 * * *", time.UTC), Leader: isLeader, Retries: 3, RetryPause: 5 * time.Minute}
+			a := startProcess(t, server, "a", noSkew, withoutProgram(61*time.Second, 3*time.Minute, runs.track("a", report, time.Second)))
+			defer a.stop()
+			sleepUntil(70 * time.Second)
+			if tt.hasPeer {
+				defer startProcess(t, server, "b", noSkew, runs.track("b", report, time.Second)).stop()
+			}
+
+			sleepUntil(2 * time.Minute)
+			requireTrigger(t, a.scheduler, "report")
+			sleepUntil(8 * time.Minute)
+
+			runs.assertNew(t, tt.want)
+		})
+	}
+}
