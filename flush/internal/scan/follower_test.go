@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -306,4 +307,39 @@ func TestFollowCapturesChangesOnEveryPrimary(t *testing.T) {
 	awaitFollowing(env, "notifications and tracking")
 	env.Do("HINCRBY", "player:1", "points", 1)
 	env.WaitForRows(flushtest.SelectScoreSum, "30 31")
+}
+
+// Checking a reported key would cause another miss, and so on forever.
+func TestFollowIgnoresKeyMisses(t *testing.T) {
+	t.Parallel()
+	for _, classes := range []string{"KAm", "EAm"} {
+		t.Run(classes, func(t *testing.T) {
+			env := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
+			env.StartWorker("a", env.Sink, nil)
+			awaitFollowing(env, "notifications")
+			const missingKey, end = "player:404", "end"
+			misses := env.Redis.Subscribe(t.Context(), "__keyspace@0__:"+missingKey, "__keyevent@0__:keymiss", end)
+			defer misses.Close()
+			_, err := misses.Receive(t.Context())
+			require.NoError(t, err)
+
+			env.Do("HLEN", missingKey)
+			env.Do("HSET", "player:1", "name", "Ann")
+			env.WaitForRows("SELECT name FROM player", "Ann")
+			env.Do("PUBLISH", end, "")
+
+			lookups := 0
+			for {
+				message, err := misses.ReceiveMessage(t.Context())
+				require.NoError(t, err)
+				if message.Channel == end {
+					break
+				}
+				if message.Payload == missingKey || message.Payload == "keymiss" {
+					lookups++
+				}
+			}
+			assert.Equal(t, lookups, 1, "only the application may look up the missing key")
+		})
+	}
 }

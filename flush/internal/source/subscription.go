@@ -87,6 +87,9 @@ func methodOf(w lockkeeper.Watch) string {
 // receive handles a message from the subscription.
 func (l *listener) receive(channel, payload string) {
 	key, event := l.parseMessage(channel, payload)
+	if event == "keymiss" { // not a change, and checking the key would cause another miss
+		return
+	}
 	if key != l.probeKey {
 		l.feed.OnKey(key)
 		return
