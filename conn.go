@@ -45,8 +45,8 @@ type Scanner interface {
 	Scan(ctx context.Context, match string) iter.Seq2[string, error]
 }
 
-// Commander is an optional [Conn] interface, required by package flush. Command runs a single-key command, which is
-// cheaper for Redis than a script. The reply may have its RESP3 structure, such as member-score pairs.
+// Commander is an optional [Conn] interface, required by package flush. Command runs a single-key command on the key's
+// primary, which is cheaper for Redis than a script. The reply may have its RESP3 structure, such as member-score pairs.
 type Commander interface {
 	Command(ctx context.Context, name, key string, args ...string) (any, error)
 }

@@ -9,8 +9,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Command implements lockkeeper.Commander.
+// Command implements lockkeeper.Commander. It reads from the primary, even if the client is configured to read from
+// replicas.
 func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+	hasKey := name != "CLUSTER"
+	if hasKey && c.readsFromReplicas() {
+		return c.commandOnPrimary(ctx, lockkeeper.Command{Head: []string{name}, Key: key, Tail: args})
+	}
+
 	list := make([]any, 0, 2+len(args))
 	list = append(list, name, key)
 	for _, arg := range args {
@@ -18,6 +24,20 @@ func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (a
 	}
 
 	return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, list...), key: key})
+}
+
+// commandOnPrimary uses a pipeline, because go-redis routes a single command by its name alone.
+func (c *Conn) commandOnPrimary(ctx context.Context, command lockkeeper.Command) (any, error) {
+	replies, err := c.Pipeline(ctx, []lockkeeper.Command{command})
+	if err != nil {
+		return nil, err
+	}
+
+	if refusal, ok := replies[0].(error); ok {
+		return nil, refusal
+	}
+
+	return replies[0], nil
 }
 
 // Pipeline implements lockkeeper.Pipeliner.
@@ -30,11 +50,11 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		_ = pipe.Process(ctx, cmds[i]) // it only queues the command
 	}
 
-	if cluster, ok := c.rdb.(*redis.ClusterClient); ok && cluster.Options().ReadOnly && len(commands) > 0 {
-		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // otherwise go-redis sends a read-only pipeline to replicas
-	}
-
 	err := script.RunOrAbandon(ctx, func() error {
+		if err := c.pinToPrimaries(ctx, pipe, commands); err != nil {
+			return err
+		}
+
 		_, _ = pipe.Exec(ctx) // errors are checked per command
 		return nil
 	})
@@ -50,6 +70,37 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 
 	c.finder.Record("", err)
 	return replies, err
+}
+
+// readsFromReplicas reports whether go-redis sends read-only commands to replicas, which may have older values.
+// RouteByLatency and RouteRandomly imply ReadOnly.
+func (c *Conn) readsFromReplicas() bool {
+	cluster, ok := c.rdb.(*redis.ClusterClient)
+	return ok && cluster.Options().ReadOnly
+}
+
+// pinToPrimaries keeps a pipeline from going to replicas, by adding a command that isn't read-only. Each primary needs
+// its own, because go-redis routes one node's commands again if their connection fails.
+func (c *Conn) pinToPrimaries(ctx context.Context, pipe redis.Pipeliner, commands []lockkeeper.Command) error {
+	if !c.readsFromReplicas() {
+		return nil
+	}
+
+	cluster := c.rdb.(*redis.ClusterClient)
+	isPinned := make(map[*redis.Client]bool)
+	for _, command := range commands {
+		primary, err := cluster.MasterForKey(ctx, command.Key)
+		if err != nil {
+			return err
+		}
+
+		if !isPinned[primary] {
+			isPinned[primary] = true
+			pipe.Eval(ctx, "return 1", []string{command.Key})
+		}
+	}
+
+	return nil
 }
 
 // replyOrRefusal returns a pipelined command's reply. An error reply is returned as a value.
