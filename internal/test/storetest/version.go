@@ -1,0 +1,16 @@
+package storetest
+
+import "testing"
+
+// NewPostgresWith creates a PostgreSQL database for a test of a feature that a major version added. It skips the test on
+// an older server. make test-versions-newest runs it.
+func NewPostgresWith(t *testing.T, feature string, major int) Database {
+	t.Helper()
+	database := NewDatabase(t, "PostgreSQL")
+	have := QueryValue[int](t, database.Open(t), "SELECT current_setting('server_version_num')::int / 10000")
+	if have < major {
+		t.Skipf("PostgreSQL %d lacks %s, which needs version %d", have, feature, major)
+	}
+
+	return database
+}
