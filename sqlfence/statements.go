@@ -202,8 +202,8 @@ func (d Dialect) String() string {
 }
 
 // txOptions returns the options of transactions. PostgreSQL's check has to see commits that happened
-// while it waited for the row's lock, which needs READ COMMITTED. A locking read of InnoDB always sees
-// them, and SQLite's writers do not overlap.
+// while it waited for the row's lock, which needs READ COMMITTED. A locking read of InnoDB sees them,
+// or fails under snapshot isolation, and SQLite's writers do not overlap.
 func (d Dialect) txOptions() *sql.TxOptions {
 	if d == Postgres {
 		return &sql.TxOptions{Isolation: sql.LevelReadCommitted}

@@ -96,10 +96,19 @@ func (s mysql) readUniqueIndexes(ctx context.Context, q Queryer, info *tableInfo
 	// is mistaken for a whole column.
 	const column = "concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), ''))"
 
-	const text = `SELECT INDEX_NAME, ` + column + `, INDEX_NAME = 'PRIMARY'
-FROM information_schema.STATISTICS WHERE ` + mysqlIsTable + ` AND NON_UNIQUE = 0
+	// MariaDB adds this column to each unique index of a system-versioned table. It is equal in all current rows.
+	const rowEnd = "SELECT COLUMN_NAME FROM information_schema.COLUMNS WHERE " + mysqlIsTable +
+		" AND GENERATION_EXPRESSION = 'ROW END'"
+
+	filter, args := "", s.catalogArgs(info)
+	if s.isMariaDB {
+		filter = " AND COLUMN_NAME NOT IN (" + rowEnd + ")"
+		args = slices.Repeat(args, 2)
+	}
+	text := `SELECT INDEX_NAME, ` + column + `, INDEX_NAME = 'PRIMARY'
+FROM information_schema.STATISTICS WHERE ` + mysqlIsTable + ` AND NON_UNIQUE = 0` + filter + `
 ORDER BY INDEX_NAME, SEQ_IN_INDEX` + highRowLimit
-	return query(ctx, q, info.scanIndexColumn, text, s.catalogArgs(info)...)
+	return query(ctx, q, info.scanIndexColumn, text, args...)
 }
 
 // readSearchableIndexes loads the indexes that FORCE INDEX may name. MariaDB can't search the hash index that it

@@ -134,8 +134,8 @@ func (b *mysqlBinding) runRowByRow(ctx context.Context, tx *sql.Tx, texts []stri
 	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }
 
-// chooseSettings returns the settings that a user's statement needs and the worker's session lacks: strict mode, and
-// the time zone of the application's NOW(). It rejects a statement that the session would misinterpret.
+// chooseSettings returns the settings that a user's statement needs and the worker's session lacks, such as strict mode
+// and the time zone of the application's NOW(). It rejects a statement that the session would misinterpret.
 func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *usersql.Statement) ([]string, error) {
 	// The explicit LIMIT overrides the session's sql_select_limit.
 	const text = "SELECT @@sql_mode, @@global.sql_mode, " +
@@ -151,6 +151,9 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *user
 	var settings []string
 	if b.session.needsMode() {
 		settings = append(settings, "sql_mode = '"+b.session.modeOverride+"'")
+	}
+	if b.session.hasSnapshotIsolation {
+		settings = append(settings, noSnapshotIsolation)
 	}
 	return b.appendZoneSetting(ctx, q, settings, stmt, serverZone)
 }

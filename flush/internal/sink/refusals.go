@@ -49,7 +49,8 @@ func (s *SQL) IsRefusedAtCommit(err error) bool {
 
 // IsTooSlow reports whether the statements of Write took too long, and it has written nothing.
 func (s *SQL) IsTooSlow(err error) bool {
-	if errors.Is(err, errTooSlow) {
+	// Slow writes can use up a transaction's time, and leave a later statement to report that.
+	if errors.Is(err, errTooSlow) || s.Tables.IsTransactionTimeout(err, s.ErrorCodeOf) {
 		return true
 	}
 	return FailedBeforeCommit(err) && s.Tables.IsTimeout(err, s.ErrorCodeOf)

@@ -139,6 +139,8 @@ func (d Database) reasonOfNetwork(err error) string {
 		return "the server requires a client certificate: add " + d.tlsWords().clientFiles
 	case strings.Contains(text, "channel binding"), strings.Contains(text, "channel_binding"):
 		return "channel binding requires TLS and SCRAM authentication: enable both, or remove channel_binding from the URL"
+	case strings.Contains(text, "server does not support SCRAM-SHA-256"): // PostgreSQL's only other SASL mechanism is OAUTHBEARER
+		return "the server requires OAuth, which Lockkeeper doesn't support: allow scram-sha-256 or cert for this user in pg_hba.conf"
 	case errors.Is(err, syscall.ENOENT):
 		return "no such socket: check that the server is running and uses this path"
 	case errors.Is(err, syscall.ECONNREFUSED):

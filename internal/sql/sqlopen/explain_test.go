@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // An account's own limit causes ER_USER_LIMIT_REACHED (1226), and the max_user_connections variable causes
@@ -43,6 +45,25 @@ func TestPerUserConnectionLimitCountsAsOutage(t *testing.T) {
 		assert.True(t, sqlopen.IsDown(err), "must count as an outage", err)
 		assert.ErrorContains(t, err, "the user has reached a resource limit")
 	})
+}
+
+// The server then offers only the SASL mechanism OAUTHBEARER: https://www.postgresql.org/docs/18/sasl-authentication.html
+func TestErrorNamesOAuth(t *testing.T) {
+	storetest.NewPostgresWith(t, "OAuth", 18)
+	server := sqltest.Start(t, sqltest.Postgres, sqltest.Args("-c", "oauth_validator_libraries=unused"))
+	database := storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}
+	rules := storetest.QueryValue[string](t, database.Open(t), "SHOW hba_file")
+	others, err := os.ReadFile(rules)
+	require.NoError(t, err)
+	const rule = `host all sso 127.0.0.1/32 oauth issuer="https://issuer.invalid" scope="db"` + "\n"
+	require.NoError(t, os.WriteFile(rules, append([]byte(rule), others...), 0o600))
+	server.Quit()
+	require.NoError(t, server.Restart())
+
+	err = openError(t.Context(), editURL(t, database.URL, func(u *url.URL) { u.User = url.User("sso") }))
+
+	assert.ErrorContains(t, err, "the server requires OAuth")
+	assert.False(t, sqlopen.IsDown(err), "must not count as an outage")
 }
 
 func TestPostgresURLWithMySQLPortBlamesThePort(t *testing.T) {
