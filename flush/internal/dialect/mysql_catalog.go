@@ -263,6 +263,11 @@ func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 
 	text := mysqlIDColumnsSQL + mysqlBeforeTriggersSQL
 	args := slices.Concat(tableArgs, tableArgs, tableArgs)
+	if info.table.IsMirror() {
+		text += mysqlNoKeyIndexSQL
+		args = append(args, tableArgs...)
+		args = append(args, strings.Join(columnNames(info.table.Key), ","))
+	}
 	if s.isMariaDB {
 		return text + mariaDBAfterTriggersSQL + highRowLimit, args
 	}
@@ -284,6 +289,13 @@ func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 const mysqlIDColumnsSQL = `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, ` +
 	`CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
 WHERE ` + mysqlIsTable + ` AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')`
+
+// mysqlNoKeyIndexSQL selects the 'unkeyed' row unless a unique index has only key columns. It takes catalogArgs, and
+// the comma-separated names of those columns.
+const mysqlNoKeyIndexSQL = `
+UNION ALL SELECT 'unkeyed', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM information_schema.STATISTICS
+WHERE ` + mysqlIsTable + ` AND NON_UNIQUE = 0
+GROUP BY INDEX_NAME HAVING min(find_in_set(lower(coalesce(COLUMN_NAME, '')), lower(?))) > 0)`
 
 // mysqlIsTriggerOfTable is the equivalent of mysqlIsTable for information_schema.TRIGGERS.
 const mysqlIsTriggerOfTable = "EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ?"
