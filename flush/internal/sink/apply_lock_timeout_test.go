@@ -64,3 +64,38 @@ func TestLockTimeoutInFuncLosesNoEntry(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowFuncLiftsLockTimeoutOnlyForItsOwnWrites(t *testing.T) {
+	testcost.Long(t, "waits for a slow function")
+	t.Parallel()
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		var timeouts []string // which one applied to each call
+		sleeper := func(name string) flush.Mapping {
+			m := flush.Mapping{Keys: name, Name: name, Source: flush.Lists, Take: true, Values: flushtest.Columns("seconds int64")}
+			m.Func = func(ctx context.Context, tx *sql.Tx, entries []flush.Entry) error {
+				const query = "SELECT if(@@innodb_lock_wait_timeout = @@global.innodb_lock_wait_timeout, 'session', 'flush'), sleep(?)"
+				var timeout string
+				err := tx.QueryRowContext(ctx, query, entries[0].Values["seconds"]).Scan(&timeout, new(int))
+				timeouts = append(timeouts, timeout)
+				return err
+			}
+			return m
+		}
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), sleeper("ranking"), sleeper("other"))
+		session := env.NewSession()
+		write := func(key string, seconds int) []string {
+			timeouts = nil
+			env.Do("RPUSH", key, seconds)
+			stats, err := session.Pass(t.Context())
+			env.RequireNoError(err)
+			assert.Equal(t, stats.Taken, 1)
+			return timeouts
+		}
+
+		assert.SliceEqual(t, write("ranking", 3), []string{"flush", "session"}, "the first slow call")
+		assert.SliceEqual(t, write("other", 0), []string{"flush"}, "another mapping")
+		assert.SliceEqual(t, write("ranking", 3), []string{"session"}, "the second slow call")
+		assert.SliceEqual(t, write("ranking", 0), []string{"session"}, "the first quick call")
+		assert.SliceEqual(t, write("ranking", 0), []string{"flush"}, "the second quick call")
+	})
+}

@@ -22,6 +22,9 @@ type TxOptions struct {
 
 	// Step says how the transaction advances the job's checkpoint. It is nil if the job has none.
 	Step *dialect.CheckpointStep
+
+	// keepsSessionLockWait is set by the Writer if the transaction calls a function that may hide a lock timeout.
+	keepsSessionLockWait bool
 }
 
 type txOptionsKey struct{}
