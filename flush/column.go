@@ -109,8 +109,8 @@ type Column struct {
 	// Constant is a fixed value for every row. For example, "1" with the merge rule Add counts entries.
 	Constant *string `json:",omitempty"`
 
-	// Overwrite confirms that a consumed number is not a delta, so Merge is deliberately unset. Its only effect is
-	// to silence the warning from Describe. The config file equivalent is "merge: replace".
+	// Overwrite confirms that a consumed number is not a delta, so Merge is deliberately unset. It turns off the
+	// warnings and the pause for a forgotten Merge. The config file equivalent is "merge: replace".
 	Overwrite bool `json:"-"`
 }
 

@@ -166,7 +166,7 @@ func (e *Engine) addMappingWarning(ctx context.Context, s *SQL, r *route.Route, 
 	switch {
 	case mayUpdateRows:
 		// If most values would decrease, deltas may be overwriting running totals.
-		warning = e.reconciler(s.db).LoweringWarning(ctx, r)
+		warning = e.reconciler(s.db).LoweringWarning(ctx, r, r.PossibleTotals())
 	case otherEntries == 0:
 		// No existing Redis key or entry was found, so the key pattern may be wrong.
 		warning = e.job.ExplainNoKeys(ctx, r)
@@ -178,7 +178,11 @@ func (e *Engine) addMappingWarning(ctx context.Context, s *SQL, r *route.Route, 
 
 // warnOfNewMappings logs a warning for each mapping that has never run and would decrease most values in a column.
 func (e *Engine) warnOfNewMappings(ctx context.Context) {
-	overwriting := e.job.Routes.Filter(reconcile.ReplacesNumbers)
+	// The active worker checks counters itself, before it consumes them.
+	uncheckedTotals := func(r *route.Route) []route.PossibleTotal {
+		return slices.DeleteFunc(r.PossibleTotals(), func(t route.PossibleTotal) bool { return t.ConsumesCounter })
+	}
+	overwriting := e.job.Routes.Filter(func(r *route.Route) bool { return !r.Create && len(uncheckedTotals(r)) > 0 })
 	canReadRows := e.sink.tables != nil
 	if len(overwriting) == 0 || !canReadRows {
 		return
@@ -196,7 +200,7 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 		if recordedRowsHash == r.RowsHash {
 			continue // a worker has already run the mapping with settings that produce the same rows
 		}
-		if warning := e.reconciler(e.sink.tables).LoweringWarning(ctx, r); warning != "" {
+		if warning := e.reconciler(e.sink.tables).LoweringWarning(ctx, r, uncheckedTotals(r)); warning != "" {
 			e.job.Log.Warn(warning, "table", r.Name)
 		}
 	}

@@ -6,7 +6,8 @@
 //
 //   - Its meaning is incompatible with the one that the job has recorded in Redis (change.go).
 //   - It conflicts with another job's mapping (conflicts.go), or with one that has left that job (moves.go).
-//   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
+//   - The data shows that its first pass would delete most rows or lose values (firstpass.go), or overwrite
+//     totals with deltas (counters.go).
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason
 // pauses the mapping again. In the first two cases the message itself is hashed, so rewording it invalidates

@@ -24,6 +24,9 @@ const (
 	reasonRowsWouldBeDeleted = "the rows of the keys %s stayed before, and would now be deleted with them, " +
 		"with all their columns; undo the edit, or set write: update"
 
+	// The data suggests a missing merge: add. This text isn't hashed, but workers search stored pauses for it.
+	reasonCollapse = "the values for column %s look like deltas, and would overwrite its totals, such as "
+
 	// Another job reads the same data.
 	reasonSharedChangedSet = "the job %s removes the changes from the set %s too, so each job would miss some; " +
 		"put both mappings into one job, or give this one follow: true instead of changed"

@@ -48,6 +48,13 @@ func readRecord(c ledger.Control, routes route.Routes) record {
 	}
 	var rec record
 	_ = json.Unmarshal([]byte(c.Meanings()), &rec) // an unreadable record counts as none
+
+	pauses := c.Pauses()
+	for _, r := range routes {
+		if pause := pauses[r.Name]; isReviewPause(pause) {
+			rec.dropAssumedDeltas(r, pause)
+		}
+	}
 	return rec
 }
 

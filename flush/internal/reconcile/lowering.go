@@ -5,9 +5,8 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -15,77 +14,39 @@ import (
 // running total of 500, a flush destroys that total. The sign of this mistake is that a flush would decrease
 // most of a column's numbers.
 
-// ReplacesNumbers reports whether a mapping could overwrite a running total with a delta.
-func ReplacesNumbers(r *route.Route) bool { return len(findPossibleTotals(r)) > 0 }
-
-// LoweringWarning returns a warning if flushing a sample of a mapping's entries would decrease most values of a
-// column. Otherwise, it returns "". If a read fails, it uses the entries compared so far.
-func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route) string {
-	totals := findPossibleTotals(r)
-	if len(totals) == 0 {
+// LoweringWarning returns a warning if flushing a sample of a mapping's entries would decrease most values in one of
+// the given columns. Otherwise, it returns "". If a read fails, it uses the entries compared so far.
+func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route, totals []route.PossibleTotal) string {
+	if len(totals) == 0 || r.Create {
 		return ""
 	}
-
-	rc.countDecreases(ctx, r, totals)
-	for _, total := range totals {
-		if total.decreases.IsMost() {
-			return formatLoweringWarning(r, total.decreases)
+	for _, decreases := range rc.countDecreases(ctx, r, totals) {
+		if decreases.IsMost() {
+			return formatLoweringWarning(r, decreases)
 		}
 	}
 	return ""
 }
 
-// A possibleTotal is a column that may hold running totals.
-type possibleTotal struct {
-	cellIndex int             // the column's index in a table row
-	decreases *value.Lowering // filled in by countDecreases
-}
-
-// findPossibleTotals returns the numeric columns that a mapping overwrites without an explicit merge: replace.
-func findPossibleTotals(r *route.Route) []possibleTotal {
-	onlyAppends := r.Mapper.Type == rows.Stream || r.Table.Write == dialect.Insert
-	hasRowPerElement := r.ReplacesSet || r.HasPath
-	if r.IsCustom() || r.Create || onlyAppends || hasRowPerElement {
-		return nil
-	}
-
-	var totals []possibleTotal
-	for i, column := range r.Table.Columns {
-		hasMergeRule := column.Merge != ""
-		if hasMergeRule || !value.MayBeTotal(column.Name, column.Type) {
-			continue
-		}
-
-		// In a table row, these columns follow the primary key.
-		cellIndex := len(r.Table.Key) + i
-		replacesOnPurpose := r.Mapper.Column(cellIndex).Overwrites
-		if !replacesOnPurpose {
-			totals = append(totals, possibleTotal{
-				cellIndex: cellIndex,
-				decreases: &value.Lowering{Column: column.Name},
-			})
-		}
-	}
-	return totals
-}
-
-// countDecreases compares a sample of a mapping's entries with their stored rows, and updates totals.
-func (rc *Reconciler) countDecreases(ctx context.Context, r *route.Route, totals []possibleTotal) {
+// countDecreases compares a sample of a mapping's entries with their stored rows.
+func (rc *Reconciler) countDecreases(ctx context.Context, r *route.Route, totals []route.PossibleTotal) []*value.Lowering {
 	keys := rc.findMarkedKeys(ctx, r)
 	workerSearchesKeys := r.Scan > 0 || r.IsPolled
 	if workerSearchesKeys {
 		keys = rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)
 	}
 
+	decreases := lists.Map(totals, func(t route.PossibleTotal) *value.Lowering { return &value.Lowering{Column: t.Column} })
 	// An error only makes the sample smaller.
-	_ = rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
+	_ = rc.EachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
 		if stored == nil {
 			return
 		}
-		for _, total := range totals {
-			total.decreases.Compare(change.Mark.Key, stored[total.cellIndex], change.Cells[total.cellIndex])
+		for i, total := range totals {
+			decreases[i].Compare(change.Mark.Key, stored[total.CellIndex], change.Cells[total.CellIndex])
 		}
 	})
+	return decreases
 }
 
 func formatLoweringWarning(r *route.Route, decreases *value.Lowering) string {

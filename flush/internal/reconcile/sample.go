@@ -51,7 +51,7 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 func (rc *Reconciler) addSampleEntries(
 	ctx context.Context, r *route.Route, keys []string, sample *configguard.Sample,
 ) error {
-	return rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
+	return rc.EachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
 		sample.Entries = append(sample.Entries, change.Cells)
 		sample.Stored = append(sample.Stored, stored)
 	})
@@ -87,9 +87,9 @@ func (rc *Reconciler) addSampleDefaults(ctx context.Context, r *route.Route, sam
 	return nil
 }
 
-// eachSampledEntry calls visit with the first entries of the given Redis keys, each with its stored row.
+// EachSampledEntry calls visit with the first entries of the given Redis keys, each with its stored row.
 // stored is nil if the table has no row for the entry.
-func (rc *Reconciler) eachSampledEntry(
+func (rc *Reconciler) EachSampledEntry(
 	ctx context.Context, r *route.Route, keys []string, visit func(change *batch.Change, stored []any),
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
