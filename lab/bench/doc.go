@@ -13,6 +13,7 @@
 //	S1      an uncontended lock, one goroutine
 //	S1try   Try on a held lock, one goroutine
 //	S2      uncontended locks, 4, 16, 64 and 512 goroutines; all systems interleaved on one server
+//	        S2-4-spawn: like S2-4, but each cycle runs on a new goroutine
 //	S3      one lock, 64 goroutines of a process
 //	S4      one lock, 8 processes of 4 goroutines
 //	S4w     one lock, 8, 50 and 200 waiting clients
@@ -33,7 +34,7 @@
 //
 // To rerun part of docs/reference/benchmarks.md:
 //
-//	make bench-peers ARGS='-run S2-4'     # uncontended locks with 4 goroutines, half a minute
+//	make bench-peers ARGS='-run S2-4'     # uncontended locks with 4 callers, both variants, one minute
 //	make bench-peers ARGS='-run S13,S14'  # replicas, Sentinel and Redis Cluster, about two minutes
 //	make bench-peers ARGS='-run S11w'     # contended multi-locks
 //

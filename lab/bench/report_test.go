@@ -66,7 +66,7 @@ func TestRunFlagSelectsScenariosAndVariants(t *testing.T) {
 	for run, want := range map[string][]string{
 		"":       namesOf(all),
 		"S1":     {"S1"},
-		"S2,S4":  {"S2-4", "S2-16", "S2-64", "S2-512", "S4"},
+		"S2,S4":  {"S2-4", "S2-4-spawn", "S2-16", "S2-64", "S2-512", "S4"},
 		"S2-512": {"S2-512"},
 	} {
 		t.Run("run="+run, func(t *testing.T) {

@@ -16,7 +16,10 @@ func freeScenarios(s settings) []scenario {
 			job{Goroutines: 1, Keys: 64, For: s.free}),
 		freeScenario(s, "S1try", "a failed try of a lock that another client holds, one goroutine", "p50",
 			job{Goroutines: 1, Keys: 64, For: s.free, Try: true, Others: 1}),
-		s2(4), s2(16), s2(64), s2(512),
+		s2(4),
+		freeScenario(s, "S2-4-spawn", "free locks, 4 callers, each cycle on a new goroutine", "rate",
+			job{Goroutines: 4, Keys: 1, For: s.throughput, Spawn: true}),
+		s2(16), s2(64), s2(512),
 	}
 }
 

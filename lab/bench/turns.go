@@ -17,7 +17,7 @@ func (b *bench) cyclesInTurns(ctx context.Context, t topology, all []system, j j
 		for i, sys := range all {
 			jobs = append(jobs, job{
 				Kind: "rounds", System: sys.name, Addr: addr, TTL: lockTTL, Name: fmt.Sprintf("b%04d", i),
-				Goroutines: j.Goroutines, Keys: j.Keys, For: min(turnLength(j.Goroutines), j.For),
+				Goroutines: j.Goroutines, Spawn: j.Spawn, Keys: j.Keys, For: min(turnLength(j.Goroutines), j.For),
 			})
 		}
 

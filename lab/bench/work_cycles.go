@@ -229,6 +229,7 @@ type lane struct {
 	mutexes []mutex
 	guards  []guard
 	try     bool
+	spawn   bool // each cycle starts with a new, small stack, as in an RPC handler
 
 	since  atomic.Int64 // start of the current lock call, or 0
 	ctx    context.Context
@@ -240,7 +241,7 @@ type lane struct {
 }
 
 func newLane(ctx context.Context, s session, c clock, name string, j job) *lane {
-	l := &lane{parent: ctx, clock: c, try: j.Try, guards: make([]guard, j.Keys)}
+	l := &lane{parent: ctx, clock: c, try: j.Try, spawn: j.Spawn, guards: make([]guard, j.Keys)}
 	for k := range j.Keys {
 		l.mutexes = append(l.mutexes, j.Lock.newLock(s, fmt.Sprintf("%s:%d", name, k)))
 	}
@@ -269,8 +270,15 @@ func (l *lane) warmUp() {
 // run does cycles until the end, on each lock in turn.
 func (l *lane) run(end int64) {
 	now := l.clock.now()
+	ended := make(chan int64)
 	for k := 0; now < end; k = (k + 1) % len(l.mutexes) {
-		now = l.timed(k, now)
+		if !l.spawn {
+			now = l.timed(k, now)
+			continue
+		}
+
+		go func(k int, start int64) { ended <- l.timed(k, start) }(k, now)
+		now = <-ended
 	}
 }
 

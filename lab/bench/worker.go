@@ -20,6 +20,7 @@ type job struct {
 	Others int      `json:"others,omitempty"` // cycles, rounds: how many times another client holds each lock
 
 	Goroutines int           `json:"goroutines,omitempty"` // cycles, rounds, capacity; contend: of each client
+	Spawn      bool          `json:"spawn,omitempty"`      // rounds: run each cycle on a new goroutine
 	Keys       int           `json:"keys,omitempty"`       // cycles, rounds: of each goroutine; hold: in all
 	Try        bool          `json:"try,omitempty"`        // cycles: try locks that another client holds; capacity, outage: do not wait
 	For        time.Duration `json:"for,omitempty"`        // cycles, rounds, hold, capacity: length; stall, outage: the longest wait
