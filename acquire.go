@@ -141,6 +141,7 @@ const maxRepeatingTries = 2000
 // try acquires a lock without waiting, by executing the steps of core.Try.
 func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c := l.c
+	c.transport.PrepareStack()
 	now := c.clock.NowOrEarlier()
 	machine := core.NewTry(l.options.Terms, now, min(mode.until, c.clock.DeadlineOf(ctx)))
 	// An earlier call on this client may still be releasing the lock. Wait for it, using up to half of the timeout.
@@ -310,6 +311,7 @@ func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now, deadlin
 
 	r := wq.nextRequest(now, core.SentByCaller, deadline)
 	c.mu.Unlock()
+	c.transport.PrepareStack()
 	got, overdue := r.sendAndKeepOverdue(ctx, joinQueue, min(deadline, r.LateDeadline()))
 	result := r.readResponse(got)
 	now = c.clock.Now()
