@@ -39,6 +39,13 @@
 // For both kinds of job, a run's context is canceled before another scheduler can start the job. This
 // prevents overlapping runs to the extent that a lock with a TTL can.
 //
+// To limit concurrent runs across different jobs, give them the same [Semaphore].
+//
+// # One-off jobs
+//
+// [At] runs a job once, provided that a scheduler loads it before its time. For jobs with arguments that are
+// created at run time, use a task queue.
+//
 // # Stopping runs and reading output
 //
 // [Scheduler.Stop] stops a run on any host, and [Scheduler.Output] reads what a run writes to Tick.Output.

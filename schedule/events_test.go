@@ -4,10 +4,19 @@ import (
 	"cmp"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // The only exception is a leader's tick that the next one replaces. No finished tick runs again.
-func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) {
+func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) { testEvents(t, Semaphore{}) }
+
+func TestFreeSemaphoreChangesNoOutcome(t *testing.T) {
+	testcost.Long(t, "all events again, with a semaphore")
+	testEvents(t, oneSlot)
+}
+
+func testEvents(t *testing.T, semaphore Semaphore) {
 	t.Parallel()
 	// Common traces of the ticks at 60s and 120s. See scenario for the notation.
 	const (
@@ -29,6 +38,10 @@ func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) {
 		steps      steps
 		want       string
 		wantLeader string // if the trace of a leader job differs
+
+		// A scheduler remembers only its last outcome, so the case needs two hosts to run consecutive runs. With a
+		// semaphore, the first host runs both.
+		needsTwoHosts bool
 	}{
 		// Host failures.
 		{name: "crash during a run", steps: steps{65: killBusy, 92: assertTraceByKind("run ALERT", "run run")},
@@ -79,7 +92,7 @@ func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) {
 		{name: "Redis crashes with the host", steps: steps{50: saveSnapshot, 66: killBusy, 67: loadSnapshot},
 			want: alerted, wantLeader: repeated},
 		{name: "data loss right after a run", steps: steps{80: flushRedis}, want: succeeded},
-		{name: "snapshot has a trigger that has run",
+		{name: "snapshot has a trigger that has run", needsTwoHosts: true,
 			steps: steps{65: triggerJob, 70: saveSnapshot, 110: loadSnapshot}, want: "run ok | " + succeeded},
 		{name: "snapshot lacks a pause",
 			steps: steps{20: saveSnapshot, 31: pauseJob, 32: loadSnapshot, 100: resumeJob}, want: "run ok"},
@@ -182,8 +195,13 @@ func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) {
 		{name: "all hosts crash and restart with an edited job", steps: steps{58: killAll, 70: restart(editCommand)},
 			want: "run ok2 | run ok2"},
 	} {
+		if tt.needsTwoHosts && semaphore != (Semaphore{}) {
+			continue
+		}
+
 		runCaseForEachKind(t, tt.name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
 			tt.job.Leader = isLeader
+			tt.job.Semaphore = semaphore
 			s := newScenario(t, server, tt.job)
 			defer s.close()
 			for range 3 {

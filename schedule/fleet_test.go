@@ -24,23 +24,14 @@ func TestFleet(t *testing.T) {
 	}
 
 	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
-		f := &fleet{
-			t:            t,
-			rng:          rand.New(rand.NewPCG(6+testcost.Seeds(t, 1)[0], 5)),
-			server:       server,
-			active:       make(map[string]*process),
-			starts:       make(map[int64]int),
-			effects:      make(map[int64][]effect),
-			partitionEnd: make(map[*process]time.Time),
+		f := newFleet(t, server)
+		f.jobsOf = func(p *process) []Job {
+			return fleetJobs(func(ctx context.Context, tick Tick) error { return f.work(ctx, p, tick) })
 		}
 
-		f.run(ticks)
+		f.run(time.Duration(ticks) * fleetInterval)
 		f.check(ticks)
-
-		const maxReported = 20
-		for _, violation := range f.violations[:min(len(f.violations), maxReported)] {
-			t.Error(violation)
-		}
+		f.assertNoViolations()
 	})
 }
 
@@ -53,11 +44,12 @@ const (
 	fleetMaxPartitionSeconds = 25
 )
 
-// A fleet runs a guarded job and a leader job on five processes with skewed clocks and a slow network. It keeps
+// A fleet runs jobs on five processes with skewed clocks and a slow network. It keeps
 // stopping, killing, partitioning and replacing them at random.
 type fleet struct {
 	t       *testing.T
 	server  *fakeServer
+	jobsOf  func(*process) []Job
 	slots   [5]*process // nil until a process is replaced
 	exiting sync.WaitGroup
 	created int // processes so far
@@ -69,6 +61,25 @@ type fleet struct {
 	effects      map[int64][]effect  // of the leader job, by tick
 	partitionEnd map[*process]time.Time
 	violations   []string
+}
+
+func newFleet(t *testing.T, server *fakeServer) *fleet {
+	return &fleet{
+		t:            t,
+		rng:          rand.New(rand.NewPCG(6+testcost.Seeds(t, 1)[0], 5)),
+		server:       server,
+		active:       make(map[string]*process),
+		starts:       make(map[int64]int),
+		effects:      make(map[int64][]effect),
+		partitionEnd: make(map[*process]time.Time),
+	}
+}
+
+func (f *fleet) assertNoViolations() {
+	const maxReported = 20
+	for _, violation := range f.violations[:min(len(f.violations), maxReported)] {
+		f.t.Error(violation)
+	}
 }
 
 // An effect is the completed work of one run.
@@ -136,11 +147,10 @@ func fleetJobs(run func(context.Context, Tick) error) []Job {
 }
 
 func (f *fleet) start(slot int) {
-	var p *process
-	jobs := fleetJobs(func(ctx context.Context, tick Tick) error { return f.work(ctx, p, tick) })
 	skew := f.randomDuration(2*fleetMaxSkew) - fleetMaxSkew
 	f.created++
-	p = newProcess(f.t, f.server, fmt.Sprint("process ", f.created), skew, jobs...)
+	p := newProcess(f.t, f.server, fmt.Sprint("process ", f.created), skew)
+	require.NoError(f.t, p.scheduler.Reload(f.jobsOf(p)...))
 	p.scheduler.store = jobstore.New(p.locks, testSchedule, MaxRuns)
 
 	addLatency := func(ctx context.Context, script string) error {
@@ -198,12 +208,12 @@ func (f *fleet) injectFault() {
 	}
 }
 
-func (f *fleet) run(ticks int) {
+func (f *fleet) run(duration time.Duration) {
 	for slot := range f.slots {
 		f.start(slot)
 	}
 
-	for time.Since(clockStart) < time.Duration(ticks)*fleetInterval+10*time.Second {
+	for time.Since(clockStart) < duration+10*time.Second {
 		time.Sleep(f.randomDuration(fleetMaxFaultInterval))
 		if slot := f.randomInt(len(f.slots)); f.slots[slot] == nil {
 			f.start(slot)

@@ -162,6 +162,7 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 	attempts, outcome, problem := describeLoss(found, lost)
 	r.cfg.Logger.Error("a run was lost and will not be rerun", "schedule", r.cfg.Name, "job", r.Name, "scheduled", lost.Scheduled(), "error", problem)
 	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease}
+	r.releaseSlot(ctx) // a blocked callback must not delay other jobs
 	r.callEnded(t, outcome, notRepeatedError{problem})
 	return nil
 }

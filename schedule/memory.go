@@ -69,6 +69,14 @@ func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
 	}
 }
 
+// learnStart records when the last attempt started.
+func (m *memory) learnStart(started int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	m.known.Started = max(m.known.Started, started)
+}
+
 // learnMissed records a tick that missed its deadline, and returns the latest such tick.
 func (m *memory) learnMissed(tick int64) int64 {
 	m.mu.Lock()

@@ -15,17 +15,6 @@ import (
 
 // This file tests the recipes in docs/guides/schedule.md.
 
-type once struct{ at time.Time }
-
-func (o once) String() string { return "once at " + o.at.UTC().Format(time.RFC3339) }
-
-func (o once) Next(after time.Time) time.Time {
-	if after.Before(o.at) {
-		return o.at
-	}
-	return time.Time{}
-}
-
 func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 	for kind, isLeader := range map[string]bool{"guarded": false, "leader": true} {
 		t.Run(kind, func(t *testing.T) {
@@ -40,7 +29,7 @@ func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 					results = append(results, ctx.Err())
 					return ctx.Err()
 				}
-				job := schedule.Job{Name: "export", When: once{time.Now().Add(time.Second)}, Leader: isLeader}
+				job := schedule.Job{Name: "export", When: schedule.At(time.Now().Add(time.Second)), Leader: isLeader}
 				job.Run = func(ctx context.Context, tick schedule.Tick) error {
 					ctx, unbind := tick.Lease.Bind(context.WithoutCancel(ctx))
 					defer unbind()

@@ -35,6 +35,7 @@ type scenario struct {
 	unable      sync.Map                // the processes whose Able fails
 	runTime     atomic.Int64            // a time.Duration
 	logs        logBuffer               // of all processes
+	freeSlots   func()                  // undoes holdSlots
 
 	mu    sync.Mutex
 	busy  *process           // the process that started the latest run
@@ -325,7 +326,9 @@ func commentOut(j *Job) {
 	j.When = Every(time.Hour)
 }
 
-func rollBack(j *Job) { *j = Job{Name: "report", When: Every(time.Minute), Leader: j.Leader} }
+func rollBack(j *Job) {
+	*j = Job{Name: "report", When: Every(time.Minute), Leader: j.Leader, Semaphore: j.Semaphore}
+}
 
 func assertLastRunOK(s *scenario) {
 	assert.Equal(s.t, jobStatus(s.t, s.live[0].scheduler).LastRun().Outcome, OK)

@@ -83,7 +83,11 @@ func TestMistakesAreRejected(t *testing.T) {
 	flush := complete("- {keys: k, table: t, absent: null, each: {value: json}, scan: {every: 1m30s, deletes: 5%}, " +
 		"except: [k1], key: {id: int64}, columns: {n: {type: 'decimal(9,2)', merge: max}}}")
 	schedule := complete("- {name: report, every: 1h, run: [sleep, 1], catch_up: 2h, retries: 1, retry_pause: 1s}")
+	oneOff := "schedule: s\nsemaphores: {db: 2}\njobs: [{name: launch, at: '2027-03-01T09:00:00Z', semaphore: db, run: [date]}]"
 	for _, tt := range []struct{ name, valid, old, mistake string }{
+		{name: "semaphore without slots", valid: oneOff, old: "db: 2", mistake: "db: 0"},
+		{name: "at with every", valid: oneOff, old: "at:", mistake: "every: 1h, at:"},
+		{name: "at with jitter", valid: oneOff, old: "at:", mistake: "jitter: 1s, at:"},
 		{name: "unknown flush setting", valid: flush, old: "mappings:", mistake: "intervall: 1s\nmappings:"},
 		{name: "unknown mapping setting", valid: flush, old: "columns:", mistake: "colums:"},
 		{name: "unknown each setting", valid: flush, old: "value:", mistake: "values:"},

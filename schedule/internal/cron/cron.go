@@ -105,7 +105,8 @@ func (c *Expr) parse() error {
 	if len(part) != len(fields) {
 		hint := ""
 		if len(part) == 6 || len(part) == 7 {
-			hint = "; remove the leading seconds field or the trailing year, or use an interval (every: 30s) to run more than once a minute"
+			hint = "; remove the leading seconds field or the trailing year, or use an interval (every: 30s) to run more than once a minute, " +
+				"or a time (at: 2027-03-01 09:00) to run once"
 		}
 
 		return fmt.Errorf("cron %q: found %d fields, expected 5: minute, hour, day of the month, month, day of the week%s", c.expr, len(part), hint)

@@ -159,3 +159,22 @@ func TestCatchUpDeadline(t *testing.T) {
 		})
 	}
 }
+
+func TestSemaphoreMistakes(t *testing.T) {
+	for _, tt := range []struct{ name, semaphores, semaphore, want string }{
+		{name: "none defined", semaphores: "{}", semaphore: "db", want: `as in "semaphores: {db: 2}"`},
+		{name: "misspelled", semaphores: "{db: 1, api: 2}", semaphore: "bd", want: "or use api or db"},
+		{name: "size in the job", semaphores: "{}", semaphore: "5", want: `as in "semaphores: {exports: 5}"`},
+		{name: "list", semaphores: "[db]", semaphore: "db", want: "such as {exports: 2}, got a list"},
+		{name: "no slots", semaphores: "{db: 0}", semaphore: "db", want: "from 1 to 10000"},
+		{name: "invalid name", semaphores: "{my db: 1}", semaphore: "my db", want: "without whitespace"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			text := "schedule: s\nsemaphores: " + tt.semaphores + "\njobs: [{name: j, every: 1h, shell: x, semaphore: " + tt.semaphore + "}]"
+
+			_, err := ParseSchedule([]byte(text), "s.yaml")
+
+			assert.ErrorContains(t, err, tt.want)
+		})
+	}
+}

@@ -40,6 +40,7 @@ var (
 	jobOK             = describeJob("ok", "1 if the job's health check (/check/schedule/SCHEDULE/JOB) passes.")
 	jobPaused         = describeJob("paused", "1 if the job is paused.")
 	jobRunning        = describeJob("running", "1 if the job is running.")
+	jobWaiting        = describeJob("waiting", "1 if the job is waiting for a semaphore slot. Absent for jobs without a semaphore.")
 	jobNext           = describeJob("next_timestamp_seconds", "Unix time of the job's next run.")
 	jobLastRun        = describeJob("last_run_timestamp_seconds", "Unix time when the last run ended.")
 	jobLastSuccess    = describeJob("last_success_timestamp_seconds", "Unix time when the last successful run ended, if it is among the last 100 runs.")
@@ -90,7 +91,7 @@ var _ prometheus.Collector = (*Fleet)(nil)
 func (f *Fleet) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		redisUp, redisRoundTrip, readable, locksHeld, locksWaiting, lockHeld, lockHolders, lockWaiting,
-		scheduleProcesses, jobOK, jobPaused, jobRunning, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
+		scheduleProcesses, jobOK, jobPaused, jobRunning, jobWaiting, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
 		flushOK, flushOldest, flushDirty, flushParked, flushPaused, flushEmptied, flushScanFails, flushActive, flushStandbys, flushLastPass, flushRefused,
 		flushLagLimit, flushRestored, flushBacklog, flushIgnored, flushNothingFits,
 	} {
@@ -200,6 +201,10 @@ func (out sender) schedule(s *monitor.Schedule) {
 		out.flag(jobOK, s.CheckJob(j.Name).OK, labels...)
 		out.flag(jobPaused, j.Paused != nil, labels...)
 		out.flag(jobRunning, j.Running != nil, labels...)
+		if j.Semaphore != "" {
+			out.flag(jobWaiting, j.Waiting, labels...)
+		}
+
 		out.timestamp(jobNext, j.Next, labels...)
 		if run := j.Latest; run != nil {
 			out.timestamp(jobLastRun, run.Ended, labels...)

@@ -21,11 +21,16 @@ func TestCheckPointsOutSuspectCommands(t *testing.T) {
 		{name: "CRLF script", settings: "shell: " + script, want: "CRLF"},
 		{name: "redirection", settings: `run: [date, ">", log]`, want: `replace "run" with "shell"`},
 		{name: "pipe in a hook", settings: `run: [date], on_failure: [date, "|", wc]`, want: `"|" is passed`},
+		{name: "nested run", settings: "semaphore: db, run: [lockkeeper, run, --slots, 2, db, --, date]", want: "remove the nested"},
+		{name: "nested run in a shell", settings: `semaphore: db, shell: "cd / && /bin/lockkeeper --redis $R run 'db' -- date"`, want: "remove the nested"},
+		{name: "nested run with --shell", settings: `semaphore: db, shell: "lockkeeper run --shell 'date; date' db"`, want: "remove the nested"},
+		{name: "twice nested run", settings: "semaphore: db, shell: lockkeeper run a -- lockkeeper run db -- date", want: "remove the nested"},
+		{name: "nested run on another lock", settings: "semaphore: db, shell: lockkeeper run db2 -- echo db; echo db"},
 		{name: "operators within arguments", settings: `run: [echo, "a > b", "a|b", ">=3", ";"]`},
 		{name: "shell command", settings: `shell: "> /tmp/log"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			file := clitest.WriteFile(t, "s.yaml", "schedule: s\njobs: [{name: a, every: 1h, "+tt.settings+"}]")
+			file := clitest.WriteFile(t, "s.yaml", "schedule: s\nsemaphores: {db: 2}\njobs: [{name: a, every: 1h, "+tt.settings+"}]")
 
 			r := clitest.Run(t, "schedule", "check", "-f", file)
 

@@ -18,7 +18,8 @@ const runHelp = `Start a scheduler for the jobs in a config file or crontab. You
 on any number of hosts. Each scheduled time of a job, called a tick, runs on one of them.
 
 Commands receive ` + child.EnvName + `, ` + child.EnvFence + ` and ` + child.EnvOwner + ` in their
-environment, as with lockkeeper run, and the scheduled time in ` + envScheduled + `.
+environment, as with lockkeeper run, and the scheduled time in ` + envScheduled + `. A job with a
+semaphore also receives its slot number in ` + child.EnvSlot + `.
 
 Each line of output is prefixed with the job name, or becomes a log record with --log-format json.
 Redis stores the output for schedule logs, and the last lines of a failed run for schedule history.
@@ -172,10 +173,11 @@ func (r *jobRunner) runJobs(ctx context.Context, run func() error) error {
 	return err
 }
 
-// leaderLocks returns the lock names of the leader jobs, which stay held between runs.
+// leaderLocks returns the lock names of the leader jobs, which stay held between runs. It omits one-off jobs,
+// which have no leader once they have run.
 func (f scheduleFile) leaderLocks() (names []string) {
 	for i := range f.Jobs {
-		if f.Jobs[i].Leader {
+		if f.Jobs[i].Leader && !f.Jobs[i].IsOneOff {
 			names = append(names, schedule.LockName(f.Name, f.Jobs[i].Name))
 			if former := f.Jobs[i].FormerName; former != "" {
 				names = append(names, schedule.LockName(f.Name, former))

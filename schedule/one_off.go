@@ -1,0 +1,93 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
+)
+
+const (
+	// oneOffLateAfter is how long after its time a one-off job that hasn't started counts as late.
+	oneOffLateAfter = time.Hour
+
+	// dormantPollInterval replaces pollInterval for a dormant job. Monitoring hides a job after a minute without a poll.
+	dormantPollInterval = 40 * time.Second
+)
+
+// errDormant ends the term of a leader whose job is dormant.
+var errDormant = errors.New("schedule: the job has no more ticks")
+
+// A oneOff is the time of a single tick, in Unix milliseconds.
+type oneOff int64
+
+// At returns a [When] with a single tick at t, truncated to the millisecond. All schedulers must use the same t, so
+// don't derive it from the current time. The job can't have Jitter.
+//
+// A scheduler must load the job before t. Otherwise, the job may already have run under another name, or before Redis
+// lost its data, so the tick is skipped. The log and JobStatus.Missed report that, but Job.Ended is not called.
+func At(t time.Time) When { return oneOff(t.UnixMilli()) }
+
+func (o oneOff) time() time.Time { return time.UnixMilli(int64(o)).UTC() }
+
+func (o oneOff) Next(after time.Time) time.Time {
+	if after.Before(o.time()) {
+		return o.time()
+	}
+
+	return time.Time{}
+}
+
+func (o oneOff) String() string { return "at " + o.time().Format(time.RFC3339Nano) }
+
+func (o oneOff) check(j *Job) error {
+	switch {
+	case o <= 0 || o.time().Year() > 9999:
+		return fmt.Errorf("%s: must be after the Unix epoch, and before the year 10000", o)
+	case j.Jitter > 0:
+		return errors.New("a one-off job can't have jitter")
+	}
+
+	return nil
+}
+
+func (j *Job) isOneOff() bool {
+	_, ok := j.When.(oneOff)
+	return ok
+}
+
+// isDormant reports whether a one-off job with this plan has nothing left to run or report, unless it is triggered.
+// Such a job needs no leader and few polls.
+func (j *Job) isDormant(run plannedRun, st jobstore.State, now time.Time) bool {
+	var none jobstore.Attempt
+	if !j.isOneOff() || run.Kind != "" || run.unsettled != none || run.unsettledFormer != none {
+		return false
+	}
+
+	return st.Paused == nil || j.When.Next(now).IsZero() // otherwise, it can still be resumed in time
+}
+
+// describe sets the fields that are specific to a one-off job, in a status that is otherwise complete.
+func (o oneOff) describe(s *JobStatus, st jobstore.State) {
+	s.At = o.time()
+	if st.DoneUntil == 0 || s.Current() != nil {
+		return
+	}
+
+	at := int64(o)
+	isTickDone := st.DoneUntil == at && st.Since != at // unlike LastClaimed, this survives data loss and a rename
+	switch {
+	case !s.Next.IsZero():
+		if time.UnixMicro(st.NowMicros).Sub(s.At) > oneOffLateAfter {
+			s.Due = s.At
+		}
+	case isTickDone, st.LastClaimed >= at, st.Started >= at:
+		s.Done = true
+	case st.Paused != nil:
+	case st.Created > 0 && st.Created < at:
+		s.Missed = s.At
+	default:
+		s.Missed = time.UnixMilli(max(at, st.DoneUntil)).UTC()
+	}
+}
