@@ -10,10 +10,22 @@ import (
 	"time"
 )
 
-// booleans holds hints for words that are no longer booleans as of YAML 1.2.
+const removeQuotes = "; remove the quotes"
+
+// booleans holds hints for strings that were meant as booleans: quoted ones, and words that YAML 1.2 no longer accepts.
 var booleans = map[string]string{
+	"true": removeQuotes, "false": removeQuotes,
 	"yes": "; use true", "on": "; use true", "y": "; use true",
 	"no": "; use false", "off": "; use false", "n": "; use false",
+}
+
+// booleanHint returns a trailing clause for an error about a value that isn't a boolean, or "".
+func booleanHint(n *node) string {
+	if formOf(n) != isText {
+		return ""
+	}
+
+	return booleans[strings.ToLower(n.Value)]
 }
 
 // boolean reads true or false.
@@ -23,25 +35,23 @@ func (r *reader) boolean(e entry) bool {
 		return strings.EqualFold(e.value.Value, "true")
 	}
 
-	hint := ""
-	if f == isText {
-		hint = booleans[strings.ToLower(e.value.Value)]
-	}
-
-	r.fail(e.value, "%s: expected true or false, got %s%s", e.name, f, hint)
+	r.fail(e.value, "%s: expected true or false, got %s%s", e.name, f, booleanHint(e.value))
 	return false
 }
 
 // integer reads an integer within the given inclusive bounds.
 func (r *reader) integer(e entry, minimum, maximum int) int {
-	if formOf(e.value) == isNumber {
-		n, err := strconv.Atoi(e.value.Value)
-		if err == nil && n >= minimum && n <= maximum {
-			return n
-		}
+	n, err := strconv.Atoi(e.value.Value)
+	isValid := err == nil && n >= minimum && n <= maximum
+	switch f := formOf(e.value); {
+	case f == isNumber && isValid:
+		return n
+	case f == isText && isValid:
+		r.fail(e.value, "%s: expected an integer, got %s%s", e.name, f, removeQuotes)
+	default:
+		r.fail(e.value, "%s: must be an integer from %d to %d", e.name, minimum, maximum)
 	}
 
-	r.fail(e.value, "%s: must be an integer from %d to %d", e.name, minimum, maximum)
 	return 0
 }
 
