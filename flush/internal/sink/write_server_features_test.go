@@ -3,6 +3,7 @@ package sink_test
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"testing"
 	"time"
 
@@ -104,6 +105,33 @@ func TestTransactionTimeoutSplitsAFixedBatch(t *testing.T) {
 			env.AssertRows("SELECT sum(n) FROM slow", "16")
 		})
 	}
+}
+
+// lib/pq 1.10.9 replaces every FATAL error, including transaction_timeout's, with driver.ErrBadConn: see its error.go.
+func TestSlowTransactionThatLosesItsConnectionIsSplit(t *testing.T) {
+	t.Parallel()
+	slow := flush.Mapping{
+		Keys: "log", Source: flush.Lists, Take: true, Name: "slow", Values: flushtest.Columns("n int64 value"),
+		Func: func(ctx context.Context, tx *sql.Tx, entries []flush.Entry) error {
+			if len(entries) > 8 {
+				time.Sleep(time.Second)
+				return driver.ErrBadConn
+			}
+			_, err := tx.ExecContext(ctx, "INSERT INTO slow VALUES ($1)", len(entries))
+			return err
+		},
+	}
+	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t), slow)
+	env.Exec("CREATE TABLE slow (n bigint)")
+	env.Config.Batch = 100
+	env.DoMany(16, func(int) []any { return []any{"RPUSH", "log", 1} })
+	session := env.NewSession()
+
+	_, err := session.Pass(t.Context())
+	assert.ErrorIs(t, err, driver.ErrBadConn)
+	env.RunPassWith(session)
+
+	env.AssertRows("SELECT sum(n) FROM slow", "16")
 }
 
 // The catalog lists a named ROW END column in each unique index: https://mariadb.com/kb/en/system-versioned-tables/
