@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -41,6 +43,28 @@ func limitFileCompletion(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		limitFileCompletion(sub)
 	}
+}
+
+// omitShellSyntax keeps c and its subcommands from offering arguments that a shell could run as code. Lock and job names
+// may come from an application's users.
+//
+// Cobra's scripts pass the command line to eval, and a completed name isn't always quoted there: fish unquotes earlier
+// arguments, and bash inserts the common prefix of several names as it is.
+func omitShellSyntax(c *cobra.Command) {
+	if complete := c.ValidArgsFunction; complete != nil && c.Name() != "help" { // help offers commands with descriptions
+		c.ValidArgsFunction = func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			names, directive := complete(c, args, prefix)
+			return slices.DeleteFunc(names, hasShellSyntax), directive
+		}
+	}
+
+	for _, sub := range c.Commands() {
+		omitShellSyntax(sub)
+	}
+}
+
+func hasShellSyntax(name string) bool {
+	return strings.ContainsAny(name, "$`();&|<>!'\"\\") || strings.ContainsFunc(name, unicode.IsControl)
 }
 
 // A NameLister reads the candidates for an argument from Redis.

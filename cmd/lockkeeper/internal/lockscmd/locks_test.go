@@ -553,3 +553,18 @@ func TestQueueLines(t *testing.T) {
 
 	clitest.AssertGolden(t, "show.txt", b.String())
 }
+
+// Cobra's scripts evaluate the command line on every Tab, including the names that earlier ones have inserted:
+// https://github.com/spf13/cobra/blob/v1.10.2/fish_completions.go
+func TestCompletionOmitsNamesWithShellSyntax(t *testing.T) {
+	t.Parallel()
+	f := newLockFixture(t)
+	const ordinary = "user:{7}/ann@example.com 玩家"
+	for _, name := range []string{ordinary, "user:$HOME", "user:(pwd)", "user:`pwd`", "user:;pwd", "user:|pwd", "user:>a"} {
+		f.acquire("web-1/12", name)
+	}
+
+	result := clitest.Run(t, "__complete", "show", "--redis", f.server.URL(), "user")
+
+	assert.Equal(t, result.Stdout, ordinary+"\n:4\n")
+}
