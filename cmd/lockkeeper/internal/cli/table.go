@@ -24,35 +24,86 @@ func (l Layout) Table(fill func(row func(cells ...string))) []string {
 //  4. Records: a block of labeled values for each row, and no lines for the headings
 func (l Layout) Rows(fill func(row func(cells ...string))) [][]string {
 	var rows [][]string
-	fill(func(cells ...string) {
-		row := make([]string, len(cells))
-		for i, cell := range cells {
-			row[i] = text.Line(cell)
+	fill(func(cells ...string) { rows = append(rows, slices.Clone(cells)) })
+
+	if lines, ok := l.grid(rows); ok {
+		return lines
+	}
+
+	return l.records(l.prepare(rows))
+}
+
+// CompactTable is like Table for a list that would be too long as records. Each variant has the same rows, with fewer
+// or narrower columns than the one before. It uses the first variant that fits. If none does, it tries them again with
+// the values of the column named movable on lines of their own, below their rows.
+func (l Layout) CompactTable(movable string, variants ...[][]string) []string {
+	return append([]string{""}, slices.Concat(l.compactRows(movable, variants)...)...)
+}
+
+func (l Layout) compactRows(movable string, variants [][][]string) [][]string {
+	for _, rows := range variants {
+		if lines, ok := l.grid(rows); ok {
+			return lines
 		}
+	}
 
-		rows = append(rows, row)
-	})
-
-	for column := len(rows[0]) - 1; column > 0 && l.overflow(rows) > 0; column-- {
-		hasValue := func(row []string) bool { return !isBlank(row[column]) && row[column] != "0" }
-		if slices.ContainsFunc(rows[1:], hasValue) {
+	label := "  " + strings.ToLower(movable) + columnGap
+	for _, rows := range variants {
+		column := slices.Index(rows[0], movable)
+		lines, ok := l.grid(withoutColumn(rows, column))
+		if !ok {
 			continue
 		}
 
-		for i := range rows {
-			rows[i] = slices.Delete(rows[i], column, column+1)
+		for i, row := range rows {
+			if i > 0 && !isBlank(row[column]) {
+				lines[i] = append(lines[i], l.Field(label, row[column])...)
+			}
+		}
+
+		return lines
+	}
+
+	return l.records(l.prepare(variants[0]))
+}
+
+// grid aligns rows in columns. ok is false if they don't fit, even with the widest column wrapped.
+func (l Layout) grid(rows [][]string) (lines [][]string, ok bool) {
+	rows = l.prepare(rows)
+	if l.overflow(rows) > 0 {
+		return l.wrapWidestColumn(rows)
+	}
+
+	return slices.Collect(slices.Chunk(new(Table).Lines(rows), 1)), true
+}
+
+// prepare returns a sanitized copy of a table. While it is too wide, columns that have only "-" or "0" are left out.
+func (l Layout) prepare(table [][]string) [][]string {
+	rows := make([][]string, len(table))
+	for i, cells := range table {
+		for _, cell := range cells {
+			rows[i] = append(rows[i], text.Line(cell))
 		}
 	}
 
-	if l.overflow(rows) <= 0 {
-		return slices.Collect(slices.Chunk(new(Table).Lines(rows), 1))
+	for column := len(rows[0]) - 1; column > 0 && l.overflow(rows) > 0; column-- {
+		hasValue := func(row []string) bool { return !isBlank(row[column]) && row[column] != "0" }
+		if !slices.ContainsFunc(rows[1:], hasValue) {
+			rows = withoutColumn(rows, column)
+		}
 	}
 
-	if wrapped, ok := l.wrapWidestColumn(rows); ok {
-		return wrapped
+	return rows
+}
+
+// withoutColumn returns a copy of rows that lacks one column.
+func withoutColumn(rows [][]string, column int) [][]string {
+	narrower := make([][]string, len(rows))
+	for i, row := range rows {
+		narrower[i] = slices.Concat(row[:column], row[column+1:])
 	}
 
-	return l.records(rows)
+	return narrower
 }
 
 func isBlank(cell string) bool { return cell == "" || cell == "-" }
