@@ -61,9 +61,18 @@ func TestThousandJobsCanBeFilteredAndPaged(t *testing.T) {
 		click(t, tab, "#attention")
 		pressButton(t, tab, "Filter")
 		waitUntil(t, tab, "only the failed job is listed", listsJobs(1, "report"))
+		waitUntil(t, tab, "the page skips the problems above the filter", isOnScreen("#filter:target"))
+		waitUntil(t, tab, "the job is on screen", isOnScreen("tr[id^=job-]"))
 		waitUntil(t, tab, "the box stays checked", `document.getElementById("attention").checked`)
 
 		click(t, tab, "#filter a")
 		waitForText(t, tab, "1–50 of 1,000 jobs")
 	}
+}
+
+// isOnScreen is a condition for waitUntil: the first matching element is visible without scrolling.
+func isOnScreen(selector string) string {
+	const script = `((box) => box?.height > 0 && box.top >= 0 && box.bottom <= innerHeight)(
+		document.querySelector(%q)?.getBoundingClientRect())`
+	return fmt.Sprintf(script, selector)
 }

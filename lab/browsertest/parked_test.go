@@ -55,6 +55,7 @@ mappings:
 			pressButton(t, tab, "Retry")
 
 			waitForText(t, tab, "1 entry queued for retry")
+			waitUntil(t, tab, "the result is on screen, above the list", isOnScreen("#parked .result"))
 			waitUntil(t, tab, "one entry stays parked", `document.querySelectorAll("#parked button").length === 1`)
 			assert.Equal(t, stateOf(1), "paid")
 			assert.Equal(t, stateOf(2), "shipped")

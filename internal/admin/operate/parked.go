@@ -61,7 +61,7 @@ func (f *Flush) ListParked(ctx context.Context, filter ParkedFilter, limit int) 
 		counts.add(&p, 1)
 		oldest = append(oldest, p)
 		if limit > 0 && len(oldest)/2 >= limit {
-			oldest = keepOldest(oldest, limit)
+			oldest = KeepOldest(oldest, limit)
 		}
 
 		return true
@@ -70,11 +70,11 @@ func (f *Flush) ListParked(ctx context.Context, filter ParkedFilter, limit int) 
 		return nil, ParkedCounts{}, f.explain(err)
 	}
 
-	return keepOldest(oldest, cmp.Or(limit, len(oldest))), counts, nil
+	return KeepOldest(oldest, cmp.Or(limit, len(oldest))), counts, nil
 }
 
-// keepOldest sorts records in place, oldest first, removes duplicates, and returns up to limit of them.
-func keepOldest(records []flush.Parked, limit int) []flush.Parked {
+// KeepOldest sorts records in place, oldest first, removes duplicates, and returns up to limit of them.
+func KeepOldest(records []flush.Parked, limit int) []flush.Parked {
 	slices.SortFunc(records, func(a, b flush.Parked) int {
 		return cmp.Or(a.First.Compare(b.First), cmp.Compare(a.Name(), b.Name()))
 	})

@@ -1,7 +1,10 @@
 package web_test
 
 import (
+	"fmt"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -47,4 +50,36 @@ func TestOutdatedRetryButtonRetriesNothingElse(t *testing.T) {
 	confirmation.press("Retry", 1).requireText("skipped 1 in-doubt entry")
 
 	assert.Len(t, s.popRetries(), 0)
+}
+
+func TestParkedKeysAreListedOldestFirst(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name   string
+		parked int
+		want   []string
+	}{
+		{name: "all", parked: 8, want: []string{"Oldest first."}},
+		{name: "the oldest", parked: 1000, want: []string{"Showing 100 of 1,000. Oldest first.", `"parked-age1000"`}},
+		{name: "sample", parked: 1200, want: []string{"Showing 100 of 1,200.", "This is a sample"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s := newSite(t, nil)
+			s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
+			for age := 1; age <= tt.parked; age++ {
+				record := fmt.Sprintf(`%[1]d %[1]d %[1]d {"reason":"wrong type"}`, 1000*(2000-age))
+				s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:parked", fmt.Sprintf("age%04d", age), record)
+			}
+
+			page := s.open("/flush/players")
+
+			rows := regexp.MustCompile(`"parked-age\d+"`).FindAllString(page.body, -1)
+			assert.Len(t, rows, min(tt.parked, 100))
+			slices.Reverse(rows)
+			assert.True(t, slices.IsSorted(rows), "ages must increase from the bottom", rows)
+			for _, want := range tt.want {
+				assert.Contains(t, page.body, want)
+			}
+		})
+	}
 }

@@ -38,6 +38,7 @@ func (s *site) navigate(method string, to *url.URL, form url.Values) *browserPag
 	w := httptest.NewRecorder()
 	s.http.ServeHTTP(w, web.WithUser(r, "ann", true))
 	if next, err := to.Parse(w.Header().Get("Location")); w.Code == http.StatusSeeOther && err == nil {
+		next.Fragment = "" // browsers don't send it
 		return s.navigate(http.MethodGet, next, nil)
 	}
 	return &browserPage{site: s, url: to, body: w.Body.String()}
