@@ -24,6 +24,9 @@ type Crontab struct {
 
 	// CronFile is a file from which this host's cron would run the same commands, or "".
 	CronFile string
+
+	// Previous is the last version of the file that had entries, if the crontab is being reloaded.
+	Previous string
 }
 
 // A Machine looks up users and programs on the host, to resolve words that could be a program, a username or a day of
@@ -44,7 +47,9 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, hostZone: o.Location}
 	for i, line := range strings.Split(string(text), "\n") {
 		r.number, r.line = i+1, line
+		earlierErrors := len(r.errors)
 		r.read(strings.TrimLeft(line, " \t"))
+		r.reportNonBreakingSpace(earlierErrors)
 	}
 
 	r.nameJobs()
@@ -52,8 +57,11 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 		r.fail(nil, "%s; set the schedule name with --name NAME", strings.TrimPrefix(err.Error(), "schedule: "))
 	}
 
+	isEmpty := len(s.Jobs) == 0 && r.errors == nil && !r.hasSkipped
 	switch n := len(s.Jobs); {
-	case n == 0 && r.errors == nil && !r.hasSkipped:
+	case isEmpty && commentsOutAll(string(text), o.Previous):
+		s.Notes = append(s.Notes, filename+": every entry is commented out, so no jobs run; a scheduler can't start with this file")
+	case isEmpty:
 		r.fail(nil, "the crontab contains no commands")
 	case n > maxEntries:
 		r.fail(nil, "%d commands exceed the limit of %d; split the file", n, maxEntries)
@@ -128,6 +136,42 @@ func CommandLines(text []byte) (lines []string) {
 	}
 
 	return lines
+}
+
+// commentsOutAll reports whether text, which has no entries, still has all those of the previous version as comments. A
+// truncated file doesn't. Occurrences are counted, because a header may quote an entry as an example.
+func commentsOutAll(text, previous string) bool {
+	before := strings.Join(strings.Fields(previous), " ")
+	after := strings.Join(strings.Fields(text), " ")
+	isMissing := func(entry string) bool { return strings.Count(after, entry) < strings.Count(before, entry) }
+
+	entries := CommandLines([]byte(previous))
+	return len(entries) > 0 && !slices.ContainsFunc(entries, isMissing)
+}
+
+// nonBreakingSpaces often come with text that was copied from a web page. Neither cron nor a shell splits words at them.
+const nonBreakingSpaces = "\u00a0\u2007\u202f"
+
+// reportNonBreakingSpace points out such a space in the line that was just read, unless it may be quoted or in a
+// comment. In the time fields of an invalid line, it is the cause, so it replaces the errors after earlierErrors.
+func (r *crontabReader) reportNonBreakingSpace(earlierErrors int) {
+	i := strings.IndexAny(r.line, nonBreakingSpaces)
+	if i < 0 || strings.ContainsAny(r.line[:i], `#"'`) {
+		return
+	}
+
+	const format = "non-breaking space (%U), which doesn't separate words; replace each one with a regular space"
+	space, _ := utf8.DecodeRuneInString(r.line[i:])
+	if len(r.errors) == earlierErrors {
+		r.note("this line has a "+format, space)
+		return
+	}
+
+	if len(strings.Fields(r.line[:i])) <= len(timeFields) {
+		r.errors = r.errors[:earlierErrors]
+	}
+
+	r.failHere(string(space), "unexpected "+format, space)
 }
 
 // read parses one line, whose leading whitespace has been removed.

@@ -479,3 +479,59 @@ func TestCrontabVariablesTakeLinearWork(t *testing.T) {
 	require.Equal(t, len(s.Jobs[1].Env), variables)
 	assert.Equal(t, s.Jobs[1].Env[variables-1], "V0=new")
 }
+
+func TestCrontabWithoutEntriesIsValidOnlyIfAllWereCommentedOut(t *testing.T) {
+	for _, tt := range []struct {
+		name, previous, text string
+		isValid              bool
+	}{
+		{name: "only entry", previous: "@daily a", text: "#@daily a", isValid: true},
+		{name: "with remarks", previous: "@daily\ta\n@daily b", text: "## off: @daily a\n # @daily  b # ann", isValid: true},
+		{name: "first load", text: "# @daily a"},
+		{name: "empty", previous: "@daily a"},
+		{name: "header quotes the entry", previous: "# @daily a\n@daily a", text: "# @daily a\n"},
+		{name: "truncated after a new comment", previous: "@daily a\n@daily b", text: "# @daily a\n"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s, err := ParseCrontab([]byte(tt.text), "ann", Crontab{Name: "ann", Previous: tt.previous})
+
+			if !tt.isValid {
+				assert.ErrorContains(t, err, "contains no commands")
+				return
+			}
+			require.NoError(t, err)
+			assert.Len(t, s.Jobs, 0)
+			assert.Contains(t, strings.Join(s.Notes, "\n"), "every entry is commented out")
+		})
+	}
+}
+
+func TestCrontabNamesNonBreakingSpaces(t *testing.T) {
+	for _, tt := range []struct {
+		name, text string // _ stands for the space
+		wantErrAt  string
+		wantNotes  int
+	}{
+		{name: "everywhere", text: "30_2_*_*_*_date", wantErrAt: "1:3"},
+		{name: "before the command", text: "30 2 * * *_date", wantErrAt: "1:11"},
+		{name: "after a shorthand", text: "@daily_date -u", wantErrAt: "1:7"},
+		{name: "blank line", text: "@daily date\n_", wantErrAt: "2:1"},
+		{name: "in the command", text: "@daily date_-u", wantNotes: 1},
+		{name: "quoted", text: "@daily echo '5_km'"},
+		{name: "in a comment", text: "#_a\n@daily date"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			text := strings.ReplaceAll(tt.text, "_", "\u00a0")
+
+			s, err := ParseCrontab([]byte(text), "ann", Crontab{Name: "ann", Location: time.UTC})
+
+			if tt.wantErrAt != "" {
+				require.Error(t, err)
+				assertPrefix(t, err.Error(), "ann:"+tt.wantErrAt+": unexpected non-breaking space (U+00A0)")
+				return
+			}
+			require.NoError(t, err)
+			assert.Equal(t, strings.Count(strings.Join(s.Notes, "\n"), "non-breaking space"), tt.wantNotes)
+		})
+	}
+}

@@ -79,6 +79,10 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 			return nil, err
 		}
 
+		if len(config.CommandLines(text)) > 0 {
+			o.Previous = string(text)
+		}
+
 		if a.Env["TZ"] == "" {
 			noteIgnoredZoneFile(s, localZoneFile, a.Clock())
 		}

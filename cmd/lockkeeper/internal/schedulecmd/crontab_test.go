@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // The crontab's lines run as they would under cron.
@@ -168,4 +169,20 @@ func TestCrontabLineRunsAsItsUser(t *testing.T) {
 
 	r := clitest.Run(t, append([]string{"schedule", "trigger", name, "--wait"}, args...)...)
 	r.Assert(t, cli.ExitFailed, "", "exit code 3\n    nobody\n    "+resolved.Account.Gid+"\n")
+}
+
+func TestReloadAcceptsCrontabWhoseOnlyEntryIsCommentedOut(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a file to settle")
+	t.Parallel()
+	const zone, entry = "CRON_TZ=UTC\n", "0 0 29 2 * true\n"
+	server := redistest.Start(t)
+	file := clitest.WriteFile(t, "app", zone+entry)
+	status := func() string { return clitest.Run(t, "status", "--redis", server.URL()).Stdout }
+	scheduler := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--reload", "--redis", server.URL())
+	redistest.WaitFor(t, "the job is listed", func() bool { return strings.Contains(status(), "app/true") })
+
+	overwrite(t, file, zone+"# "+entry)
+
+	scheduler.WaitForLog("every entry is commented out")
+	assert.Contains(t, status(), "OK: ")
 }
