@@ -230,3 +230,27 @@ func TestLoadReturnsTheErrorOfItsEvictionQuery(t *testing.T) {
 
 	assert.ErrorIs(t, err, errNoInfo)
 }
+
+// An emptied Redis has lost the job's lock too, so a worker may be elected just as the load starts.
+func TestLoadSucceedsIfWorkerClaimsJobAtTheSameTime(t *testing.T) {
+	t.Parallel()
+	env, _ := flushtest.NewEnvWithOnePlayer(t)
+	flushtest.EmptyRedisAndWrite(env)
+	var elected *flush.Session
+	conn := flushtest.NewHookConn(env)
+	conn.Before = func(step flushtest.Step, _ []string) error {
+		if step == flushtest.StepInstall && elected == nil {
+			elected = env.NewSession()
+		}
+		return nil
+	}
+
+	result, err := env.NewEngine(conn, nil).Load(t.Context(), env.Sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
+
+	require.NoError(t, err)
+	assert.True(t, elected != nil, "a worker must have claimed the job")
+	assert.True(t, result.HoldEnded, "the halt must end")
+	env.AssertReply("1000", "HGET", "player:1", "points")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
+}
