@@ -3,6 +3,7 @@ package demo
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -99,11 +100,14 @@ func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
 		err = a.Printf("%s", report.String())
 	}
 
-	if err == nil && !summary.OK {
-		err = errDemo
+	switch {
+	case err != nil || summary.OK:
+		return err
+	case f.json: // a script may discard the summary
+		return fmt.Errorf("the demo failed: %s", strings.Join(summary.Failures, "; "))
 	}
 
-	return err
+	return errDemo
 }
 
 // workerName is the name of the hidden command that runs a worker.

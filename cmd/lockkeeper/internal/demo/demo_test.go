@@ -293,3 +293,15 @@ func TestUnusableDatabasePathIsReported(t *testing.T) {
 	clitest.Run(t, "demo", "--db", filepath.Join(dir, "none", "x.db")).Assert(t, cli.ExitUnavailable, "", "does not exist")
 	clitest.Run(t, "demo", "--db", dir).Assert(t, cli.ExitUnavailable, "", dir)
 }
+
+func TestFailureIsPrintedOnStandardErrorWithJSON(t *testing.T) {
+	testcost.Long(t, "the variants of the demo")
+	t.Parallel()
+	server := redistest.Start(t)
+	process := clitest.Start(t, nil, "demo", "--json", "--seconds", "3600", "--redis", server.URL())
+	process.WaitForLog("is active")
+
+	server.Kill()
+
+	process.WaitForLog("the demo failed: Redis at " + server.Addr() + " has not responded")
+}
