@@ -54,53 +54,66 @@ func (db *DB) createOwnTableSQL(table, primaryKey string, columns []string) stri
 	return text + ")" + db.server.facts().tableOptions + ";\n"
 }
 
-// A takeTable describes how take mappings use one of Lockkeeper's own tables.
-type takeTable struct {
+// An ownTable describes how a worker uses one of Lockkeeper's own tables.
+type ownTable struct {
 	name         string
 	columns      string
 	privilege    string // needed in addition to SELECT and INSERT
 	privilegeSQL string // a statement that needs this privilege
-	createSQL    string
+	createSQL    string // "" for lockkeeper_fence, which package sqlfence creates
 }
 
-// ProbeTaken checks that the database user can use lockkeeper_taken and lockkeeper_parked. It writes nothing, and
-// does not wait for a worker's transaction. code extracts the database's error code from a driver error.
-func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
-	taken := takeTable{
+var fenceTable = ownTable{
+	name:         "lockkeeper_fence",
+	columns:      "resource, fence, owner, epoch, claimed_at",
+	privilege:    "UPDATE",
+	privilegeSQL: "UPDATE lockkeeper_fence SET epoch = epoch",
+}
+
+// takeTables returns the tables that only take mappings need.
+func (db *DB) takeTables() []ownTable {
+	return []ownTable{{
 		name:         "lockkeeper_taken",
 		columns:      "job, slot, position",
 		privilege:    "UPDATE",
 		privilegeSQL: "UPDATE lockkeeper_taken SET position = position",
 		createSQL:    db.createTakenSQL(),
-	}
-	if err := db.probeTakeTable(ctx, q, taken, code); err != nil {
-		return err
-	}
-
-	parked := takeTable{
+	}, {
 		name:         "lockkeeper_parked",
 		columns:      parkedColumns,
 		privilege:    "DELETE",
 		privilegeSQL: "DELETE FROM lockkeeper_parked",
 		createSQL:    db.createParkedSQL(),
-	}
-	return db.probeTakeTable(ctx, q, parked, code)
+	}}
 }
 
-// probeTakeTable uses EXPLAIN, which checks a statement's columns and privileges without running it.
-func (db *DB) probeTakeTable(ctx context.Context, q Queryer, t takeTable, code func(error) string) error {
+// probe uses EXPLAIN, which checks a statement's columns and privileges without running it.
+func (t ownTable) probe(ctx context.Context, q Queryer) error {
 	selectAndInsert := "INSERT INTO " + t.name + " (" + t.columns + ") SELECT " + t.columns + " FROM " + t.name
 	for _, text := range []string{selectAndInsert, t.privilegeSQL} {
 		if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
-			err = db.addTakeTableHint(ctx, q, t, err, code)
-			return fmt.Errorf("check the table %s: %w", t.name, err)
+			return err
 		}
 	}
-	return db.server.checkTransactional(ctx, q, usersql.TableName{Name: t.name})
+	return nil
+}
+
+// ProbeTaken checks that the database user can use lockkeeper_taken and lockkeeper_parked. It writes nothing, and
+// does not wait for a worker's transaction. code extracts the database's error code from a driver error.
+func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
+	for _, t := range db.takeTables() {
+		if err := t.probe(ctx, q); err != nil {
+			return fmt.Errorf("check the table %s: %w", t.name, db.addTakeTableHint(ctx, q, t, err, code))
+		}
+		if err := db.server.checkTransactional(ctx, q, usersql.TableName{Name: t.name}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addTakeTableHint adds the likely fix to the error of a failed probe.
-func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err error, code func(error) string) error {
+func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t ownTable, err error, code func(error) string) error {
 	if cause := db.Cause(ctx, q, err, code(err)); cause != "" {
 		return fmt.Errorf("%s: %w", cause, err)
 	}
@@ -108,13 +121,11 @@ func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err 
 		return err
 	}
 
-	hint := "create it with\n" + t.createSQL
-	if db.LacksPrivilege(code(err)) {
-		hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>",
-			t.privilege, t.name)
+	err = fmt.Errorf("%w; take mappings require this table, with the privileges SELECT, INSERT and %s", err, t.privilege)
+	if db.LacksPrivilege(code(err)) { // FindMissingGrants has the fix
+		return err
 	}
-	return fmt.Errorf("%w; take mappings require this table, with the privileges SELECT, INSERT and %s; %s",
-		err, t.privilege, hint)
+	return fmt.Errorf("%w; create it with\n%s", err, t.createSQL)
 }
 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.

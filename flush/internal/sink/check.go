@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -12,6 +13,29 @@ import (
 
 // Check returns nil if the database answers, has Lockkeeper's own tables, and lets this user write to them.
 func (s *SQL) Check(ctx context.Context) error {
+	err := s.checkOwnTables(ctx)
+	if err != nil && s.Tables.LacksPrivilege(s.ErrorCodeOf(err)) {
+		return s.addMissingGrants(ctx, err)
+	}
+	return err
+}
+
+// addMissingGrants appends all the GRANT statements that the job needs to err, which names at most one privilege.
+func (s *SQL) addMissingGrants(ctx context.Context, err error) error {
+	var mapped []*dialect.Table
+	for _, r := range s.tableRoutes() {
+		mapped = append(mapped, r.Table)
+	}
+
+	grants := s.Tables.FindMissingGrants(ctx, s.DB, mapped, s.Routes.Takes(), s.ErrorCodeOf)
+	if len(grants) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w\nThe user lacks privileges. Once the tables exist, ask an administrator to run this "+
+		"in the same database:\n  %s", err, strings.Join(grants, "\n  "))
+}
+
+func (s *SQL) checkOwnTables(ctx context.Context) error {
 	if err := s.probeFence(ctx); err != nil {
 		return s.explainFenceError(ctx, err)
 	}
@@ -81,7 +105,10 @@ func (s *SQL) CheckMappings(ctx context.Context) error {
 			errs = append(errs, s.checkTablePrivileges(ctx, r))
 		}
 	}
-	return errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return s.addMissingGrants(ctx, err)
+	}
+	return nil
 }
 
 // CheckPrivileges checks that the database accepts writes to each route's table, and joins the errors.

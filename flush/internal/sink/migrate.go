@@ -107,7 +107,7 @@ func (s *SQL) createFenceTable(ctx context.Context) error {
 	}
 
 	if s.Tables.LacksPrivilege(s.ErrorCodeOf(probeErr)) { // another user may have created the table
-		return errors.Join(err, s.explainFenceError(ctx, probeErr))
+		return s.addMissingGrants(ctx, errors.Join(err, s.explainFenceError(ctx, probeErr)))
 	}
 	return s.suggestGrant(ctx, "lockkeeper_fence", err)
 }
@@ -120,7 +120,7 @@ func (s *SQL) suggestGrant(ctx context.Context, table string, err error) error {
 	}
 	grant := s.Tables.FindCreateGrant(ctx, s.DB, table)
 	if grant == "" {
-		return err
+		return s.addMissingGrants(ctx, err)
 	}
 	return fmt.Errorf("%w\nThe user lacks the CREATE privilege on the schema. Ask an administrator to apply "+
 		"the SQL from flush migrate --print, or to run this in the same database:\n  %s", err, grant)

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -342,5 +343,56 @@ func TestCheckSaysThatFollowIgnoresTheInterval(t *testing.T) {
 		file := clitest.WriteFile(t, "f.yaml", stringConfig("v:{id}", settings, "type: text")+"interval: 60s\n")
 		clitest.Run(t, "flush", "check", "-f", file).
 			Assert(t, cli.ExitOK, "regardless of interval (1m0s); to reduce database load, "+remedy, "")
+	}
+}
+
+func TestCheckListsAllMissingGrants(t *testing.T) {
+	t.Parallel()
+	const queue = "{keys: q, source: list, take: true, table: log, columns: {line: text}}"
+	const mirror = "{keys: 'p:{id}', table: %s, create: true, key: {id: int64}, columns: {line: text}}"
+	for _, server := range []string{"PostgreSQL", "MariaDB", "MySQL"} {
+		for _, tt := range []struct {
+			name, mappings string
+			code, grants   int
+		}{
+			{name: "mirror", mappings: fmt.Sprintf(mirror, "log"), code: cli.ExitOK, grants: 1},
+			{name: "take", mappings: queue, code: cli.ExitOK, grants: 3},
+			{name: "created table", mappings: queue + ", " + fmt.Sprintf(mirror, "Order"), code: cli.ExitFailed, grants: 4},
+		} {
+			t.Run(server+"/"+tt.name, func(t *testing.T) {
+				database := storetest.NewDatabase(t, server)
+				admin := database.Open(t)
+				user := "a@" + rand.Text() // needs quoting
+				quoted, password := `"`+user+`"`, " PASSWORD 'pw'"
+				if database.IsMySQL() {
+					quoted, password = "'"+user+"'", " IDENTIFIED BY 'pw'"
+				}
+				storetest.Exec(t, admin, "CREATE USER "+quoted+password)
+				storetest.Exec(t, admin, "CREATE TABLE log (id bigint DEFAULT 0 PRIMARY KEY, line text)")
+				storetest.Exec(t, admin, "GRANT ALL ON log TO "+quoted)
+				asUser, err := url.Parse(database.URL)
+				require.NoError(t, err)
+				asUser.User = url.UserPassword(user, "pw")
+				redis := redistest.Start(t)
+				file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: ["+tt.mappings+"]\n")
+				run := func(databaseURL string, args ...string) clitest.Result {
+					env := []string{cli.EnvDatabase + "=" + databaseURL}
+					return clitest.Call(t.Context(), t, env, append(args, "-f", file, "--redis", redis.URL())...)
+				}
+				run(database.URL, "flush", "migrate").Assert(t, cli.ExitOK, "", "")
+
+				checked := run(asUser.String(), "flush", "check", "--tables")
+				migrated := run(asUser.String(), "flush", "migrate")
+
+				assert.Equal(t, checked.Code, tt.code, checked.Stderr)
+				grants := regexp.MustCompile(`GRANT .*;`).FindAllString(checked.Stdout+checked.Stderr, -1)
+				require.Len(t, grants, tt.grants, checked.Stdout, checked.Stderr)
+				for _, grant := range grants {
+					storetest.Exec(t, admin, grant)
+				}
+				assert.Equal(t, strings.Count(migrated.Stderr, "GRANT "), tt.grants, migrated.Stderr)
+				run(asUser.String(), "flush", "check", "--tables").Assert(t, cli.ExitOK, "match their mappings\n", "")
+			})
+		}
 	}
 }

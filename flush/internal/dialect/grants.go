@@ -1,0 +1,57 @@
+package dialect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// FindMissingGrants returns a GRANT statement for each table on which the user lacks a privilege. It checks the mapped
+// tables, lockkeeper_fence and, if takes is set, the tables for take mappings. It omits what it can't check.
+//
+// MySQL denies access to a table whether or not it exists, so a statement may have to wait for the migration.
+func (db *DB) FindMissingGrants(
+	ctx context.Context, q Queryer, mapped []*Table, takes bool, code func(error) string,
+) (grants []string) {
+	granteeQuery := db.server.facts().granteeQuery
+	if granteeQuery == "" {
+		return nil
+	}
+	users, err := queryColumn[string](ctx, q, granteeQuery)
+	if err != nil || len(users) == 0 {
+		return nil
+	}
+
+	addIfDenied := func(probeErr error, table string, privileges ...string) {
+		grant := fmt.Sprintf("GRANT %s ON %s TO %s;", commaList(privileges), table, users[0])
+		if probeErr != nil && db.LacksPrivilege(code(probeErr)) && !slices.Contains(grants, grant) {
+			grants = append(grants, grant)
+		}
+	}
+
+	own := []ownTable{fenceTable}
+	if takes {
+		own = append(own, db.takeTables()...)
+	}
+	for _, t := range own {
+		addIfDenied(t.probe(ctx, q), t.name, "SELECT", "INSERT", t.privilege)
+	}
+	for _, t := range mapped {
+		name := newTableInfo(db.server, t).quotedName
+		addIfDenied(db.probeAccess(ctx, q, t, name), name, t.requiredPrivileges()...)
+	}
+	return grants
+}
+
+// probeAccess returns the first error that a worker would get from a mapped table.
+func (db *DB) probeAccess(ctx context.Context, q Queryer, t *Table, quotedName string) error {
+	err := db.Probe(ctx, q, t)
+	if errors.Is(err, ErrNoTable) { // MySQL's catalog hides a table on which the user has no privileges
+		return query(ctx, q, ignoreRow, "SELECT 1 FROM "+quotedName+" WHERE 1 = 0")
+	}
+	if err != nil {
+		return err
+	}
+	return db.ProbeWrite(ctx, q, t)
+}
