@@ -288,7 +288,7 @@ func TestBadJobNameIsRejected(t *testing.T) {
 		want string
 	}{
 		"no job":            {args: []string{"status"}, want: "use lockkeeper flush status JOB"},
-		"file without -f":   {args: []string{"status", "players.yaml"}, want: "specify the file with -f"},
+		"file without -f":   {args: []string{"status", "players.yaml"}, want: "not a job name; specify the file with -f"},
 		"name and file":     {args: []string{"resume", "players", "-f", file}, want: "either one job name or -f FILE"},
 		"invalid name":      {args: []string{"status", "{a}"}, want: "{a}"},
 		"no key name":       {args: []string{"parked", "show", "typo"}, want: "missing key name"},

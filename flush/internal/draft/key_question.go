@@ -25,6 +25,12 @@ func askForKey(f facts, keyLine line[rowKey]) *refusal {
 		}
 	}
 
+	if len(keyLine.options) == 0 {
+		if advice := suggestExcept(f); advice != nil {
+			return advice
+		}
+	}
+
 	cause := refuse("%s\nUnique keys of the table: %s", keyLine.question, describeUniqueIndexes(f.table))
 	// If the table has no row for each member, as with likes:7 and posts, it may have a column for their number.
 	if f.hasMembers() && len(keyLine.options) == 0 {

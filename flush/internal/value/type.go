@@ -81,6 +81,9 @@ func Parse(text string) (Type, error) {
 		return parseUnixTimeType(text, params)
 	case text == compactDate:
 		return Type{Kind: Date, IsCompact: true}, nil
+	case kind == Date:
+		return Type{}, fmt.Errorf("type %s: unsupported date format; use date for 2026-12-31, %s for 20261231, "+
+			"or text for anything else, such as a month", quote(text), compactDate)
 	}
 	return Type{}, fmt.Errorf("type %s: %s takes nothing in parentheses", quote(text), name)
 }

@@ -53,7 +53,7 @@ func splitJob(c *cobra.Command, args []string) (job string, rest []string, err e
 	}
 
 	if extension := filepath.Ext(args[0]); extension == ".yaml" || extension == ".yml" {
-		return "", nil, cli.NoArgs(c, args) // suggests -f
+		return "", nil, cli.Usagef("%s looks like a config file, not a job name; specify the file with -f", cli.QuoteArg(args[0]))
 	}
 
 	return args[0], args[1:], nil

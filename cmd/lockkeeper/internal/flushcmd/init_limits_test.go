@@ -123,3 +123,19 @@ func TestInitSuggestsNoTimeForAnOptionalUniqueColumn(t *testing.T) {
 	result.Assert(t, cli.ExitOK, "merge: add", "")
 	assert.NotContains(t, result.Stdout, "updated_at:")
 }
+
+func TestInitSuggestsExceptForTotalAmongDailyKeys(t *testing.T) {
+	t.Parallel()
+	app := application{
+		tables: "CREATE TABLE daily (date date PRIMARY KEY, pv integer)",
+		keys:   "MSET pv:2026-01-01 11 pv:2026-01-02 12 pv:2026-01-03 13 pv:total 36",
+	}
+	for _, pattern := range []string{"pv:*", "pv:{day}"} {
+		t.Run(pattern, func(t *testing.T) {
+			result := app.install(t, newSQLite(t)).runInit("--keys", pattern, "--table", "daily", "--as", "totals")
+
+			result.Assert(t, cli.ExitUsage, "", `except: ["pv:total"]`)
+			assert.NotContains(t, result.Stderr, `"sql"`)
+		})
+	}
+}
