@@ -20,9 +20,10 @@ import (
 func Example() {
 	ctx := context.Background()
 	pool := &redis.Pool{
-		MaxIdle:   16,
-		MaxActive: 64,
-		Wait:      true,
+		MaxIdle:     16,
+		MaxActive:   64,
+		Wait:        true,
+		IdleTimeout: time.Minute,
 		DialContext: func(ctx context.Context) (redis.Conn, error) {
 			return redis.DialContext(ctx, "tcp", os.Getenv("REDIS_ADDR"))
 		},
