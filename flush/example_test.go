@@ -274,7 +274,7 @@ func ExampleWriteFunc() {
 		Values: []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "n", Field: "value", Type: flush.Int64}},
 		Func: func(ctx context.Context, tx *sql.Tx, entries []flush.Entry) error {
 			for _, e := range entries {
-				if _, err := tx.ExecContext(ctx, "UPDATE articles SET views = views + ? WHERE id = ?", e.Values["n"], e.Values["id"]); err != nil {
+				if _, err := tx.ExecContext(ctx, "UPDATE articles SET views = COALESCE(views, 0) + ? WHERE id = ?", e.Values["n"], e.Values["id"]); err != nil {
 					return err
 				}
 			}
