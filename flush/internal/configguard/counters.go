@@ -197,6 +197,15 @@ func (check *counterCheck) describe() string {
 		"(Column.Merge or Column.Overwrite in Go)"
 }
 
+// recordFoundDeltas updates rec in place with what the checks have found.
+func (rv *Reviewer) recordFoundDeltas(rec record) {
+	for r, check := range rv.counterChecks {
+		if check.hasFoundDeltas() {
+			rec.assumeDeltas(r, check)
+		}
+	}
+}
+
 // assumeDeltas corrects the recorded meaning of a mapping whose check has found deltas. Its other new columns become
 // unknown again, so that they may get "merge: add" in the same edit.
 func (rec record) assumeDeltas(r *route.Route, check *counterCheck) {

@@ -88,6 +88,20 @@ func TestEachRemedyEndsPauseForCollapsingTotals(t *testing.T) {
 	}
 }
 
+func TestPauseForCollapsingTotalsSurvivesRename(t *testing.T) {
+	t.Parallel()
+	views := articleViews()
+	env := createArticles(flushtest.NewEnv(t, flushtest.StartRedis(t)))
+	setViews(env, 3)
+	deploy(env, "old", views).AssertPauses("article*")
+
+	deploy(env, "new", views).AssertPauses("article*")
+	views.Columns[0].Merge = flush.Add
+	deploy(env, "new", views).AssertPauses()
+
+	env.AssertRows(sumOfViews, "10030")
+}
+
 func TestCollapsesAddUpAcrossPasses(t *testing.T) {
 	t.Parallel()
 	env := createArticles(flushtest.NewEnv(t, flushtest.StartRedis(t), articleViews()))

@@ -195,14 +195,14 @@ func isJobRemoved(s *ledger.Status) bool {
 }
 
 // write registers this job's active meanings, and unregisters those of other jobs that they supersede.
-func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
+func (reg *registry) write(ctx context.Context, c ledger.Control, active, paused []Meaning) {
 	if !reg.wasRead() {
 		return
 	}
 
 	own := registration{
 		Database: c.Database(),
-		Meanings: slices.Concat(active, reg.findPaused(active)),
+		Meanings: slices.Concat(active, paused),
 	}
 	own.Former = reg.findFormer(own.Meanings)
 	err := reg.register(ctx, reg.job.Name, own)
