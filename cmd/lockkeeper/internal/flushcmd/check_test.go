@@ -162,7 +162,7 @@ func TestMigrateRequiresAnExactIndexOnlyForWholeRowUpserts(t *testing.T) {
 	}
 
 	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", fileWith("int64")).
-		Assert(t, cli.ExitFailed, "", "duplicate rows: add a unique index")
+		Assert(t, cli.ExitFailed, "", "ALTER TABLE `totals` ADD UNIQUE (`site`, `id`)")
 
 	storetest.Exec(t, db, "ALTER TABLE totals ADD PRIMARY KEY (id)")
 	merging := fileWith("{type: int64, merge: max}")
