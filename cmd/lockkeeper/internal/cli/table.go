@@ -34,21 +34,19 @@ func (l Layout) Rows(fill func(row func(cells ...string))) [][]string {
 }
 
 // CompactTable is like Table for a list that would be too long as records. Each variant has the same rows, with fewer
-// or narrower columns than the one before. It uses the first variant that fits. If none does, it tries them again with
-// the values of the column named movable on lines of their own, below their rows.
+// or narrower columns than the one before. It uses the first variant that fits, if necessary with the values of the
+// column named movable on lines of their own, below their rows.
 func (l Layout) CompactTable(movable string, variants ...[][]string) []string {
 	return append([]string{""}, slices.Concat(l.compactRows(movable, variants)...)...)
 }
 
 func (l Layout) compactRows(movable string, variants [][][]string) [][]string {
+	label := "  " + strings.ToLower(movable) + columnGap
 	for _, rows := range variants {
 		if lines, ok := l.grid(rows); ok {
 			return lines
 		}
-	}
 
-	label := "  " + strings.ToLower(movable) + columnGap
-	for _, rows := range variants {
 		column := slices.Index(rows[0], movable)
 		lines, ok := l.grid(withoutColumn(rows, column))
 		if !ok {
