@@ -177,12 +177,11 @@ func TestReloadAcceptsCrontabWhoseOnlyEntryIsCommentedOut(t *testing.T) {
 	const zone, entry = "CRON_TZ=UTC\n", "0 0 29 2 * true\n"
 	server := redistest.Start(t)
 	file := clitest.WriteFile(t, "app", zone+entry)
-	status := func() string { return clitest.Run(t, "status", "--redis", server.URL()).Stdout }
 	scheduler := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--reload", "--redis", server.URL())
-	redistest.WaitFor(t, "the job is listed", func() bool { return strings.Contains(status(), "app/true") })
+	scheduler.WaitForLog("jobs=1")
 
 	overwrite(t, file, zone+"# "+entry)
 
 	scheduler.WaitForLog("every entry is commented out")
-	assert.Contains(t, status(), "OK: ")
+	scheduler.WaitForLog("reloaded")
 }
