@@ -181,6 +181,26 @@ func TestShutdownLosesNoRunWhoseSlotHasArrived(t *testing.T) {
 	}
 }
 
+// Otherwise, it would deadlock with a holder of that lock that is waiting for the slot.
+func TestJobHoldsNoSlotWhileItWaitsForLock(t *testing.T) {
+	for name, locked := range map[string]string{"own lock": "renamed", "former name's lock": "report"} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+			holder := newProcess(t, server, "holder", noSkew)
+			_, err := holder.locks.Mutex(LockName(testSchedule, locked)).Try(t.Context())
+			require.NoError(t, err)
+			job := Job{Name: "renamed", FormerName: "report", When: Every(time.Minute), Leader: isLeader, Semaphore: oneSlot}
+			defer startProcess(t, server, "a", noSkew, runs.track("a", job, noWork)).stop()
+
+			sleepUntil(70 * time.Second)
+			holdSemaphore(t, server)()
+			holder.closeClient()
+			sleepUntil(80 * time.Second)
+
+			runs.assertNew(t, "a 1m0s@1m10s")
+		})
+	}
+}
+
 func TestFrequentJobKeepsItsQueuePosition(t *testing.T) {
 	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
 		frequent := Job{Name: "frequent", When: Every(4 * time.Second), Leader: isLeader, Semaphore: oneSlot}
