@@ -52,15 +52,7 @@ func (c *castSearch) widenCast(ctx context.Context, n int, args []usersql.Argume
 	}
 
 	for wider, ok := arg.widerCast(c.casts[n]); ok; wider, ok = arg.widerCast(wider) {
-		working := c.casts[n]
-		c.casts[n] = wider
-		err := tryPrepare(ctx, c.tx, c.trialSQL())
-		if isTypeError(err) {
-			c.casts[n] = working
-			_, err = c.tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_casts")
-			return err
-		}
-		if err != nil {
+		if replaced, err := c.replaceCast(ctx, n, wider); !replaced {
 			return err
 		}
 	}

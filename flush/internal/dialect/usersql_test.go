@@ -2,6 +2,7 @@ package dialect_test
 
 import (
 	"database/sql"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -192,6 +193,31 @@ func TestParametersBehaveLikeLiterals(t *testing.T) {
 					assert.NoError(t, err, rows)
 					db.assertQuery(read, c.want)
 				}
+			})
+		}
+	})
+}
+
+// Comparing a char(36) column with text converts the column, so its index doesn't apply.
+func TestUUIDParameterUsesCharIndex(t *testing.T) {
+	forEachLiveDB(t, func(t *testing.T, db *liveDB) {
+		if !db.isOneOf(onPostgres) {
+			return
+		}
+		for _, condition := range []string{"id = :id", "(:id = t.id)", "id IN (:id)", "t.id = :id AND n >= 0"} {
+			t.Run(condition, func(t *testing.T) {
+				db := db.withT(t)
+				db.exec("DROP TABLE IF EXISTS t",
+					"CREATE TABLE t (id char(36) PRIMARY KEY, n integer DEFAULT 0, readers text[], index_scans bigint)",
+					"INSERT INTO t SELECT lpad(to_hex(i), 32, '0')::uuid FROM generate_series(1, 2000) i", "ANALYZE t")
+				update := "UPDATE t SET n = n + 1, readers = readers || :id, " +
+					"index_scans = pg_stat_get_xact_numscans('t_pkey'::regclass) WHERE " + condition
+
+				for _, rows := range []int{1, 20} {
+					assert.NoError(t, db.runStatements(make([][]any, rows), update))
+					db.assertQuery(fmt.Sprint("SELECT count(*) FROM t WHERE index_scans >= ", rows), "1")
+				}
+				db.assertQuery("SELECT sum(n) FROM t", "21")
 			})
 		}
 	})
