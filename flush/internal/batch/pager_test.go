@@ -2,6 +2,7 @@ package batch_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
@@ -49,4 +50,48 @@ func TestLargeKeyWritesOnlyChangedEntries(t *testing.T) {
 	env.RequireNoError(err)
 	assertPass(1999, 0, "2009")
 	env.AssertStats(env.RunPass(), flush.Stats{}) // a new term writes nothing
+}
+
+func TestReturningMemberIsWrittenAgain(t *testing.T) {
+	t.Parallel()
+	custom := flush.Mapping{
+		Name: "likes", Repeatable: true, Values: flushtest.Columns("post int64", "member int64"),
+		SQL: []string{"INSERT INTO likes VALUES (:post, :member) ON CONFLICT DO NOTHING"},
+	}
+	dropping := flush.Mapping{Table: "likes", NoRow: flush.NoRowDrop, Key: flushtest.Columns("post int64", "member int64")}
+	for name, tt := range map[string]struct {
+		mapping flush.Mapping
+		users   string
+		removal []any
+	}{
+		"sql":                           {mapping: custom, users: "(1), (2)", removal: []any{"SREM", "likes:7", 2}},
+		"sql, after the last member":    {mapping: custom, users: "(1), (2)", removal: []any{"SREM", "likes:7", 1, 2}},
+		"orphan":                        {mapping: dropping, users: "(1)", removal: []any{"SREM", "likes:7", 2}},
+		"orphan, after the last member": {mapping: dropping, users: "(1)", removal: []any{"SREM", "likes:7", 1, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := tt.mapping
+			m.Keys = "likes:{post}"
+			m.Source = flush.Sets
+			m.Each = &flush.Each{}
+			m.Scan = time.Hour
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+			env.Exec("CREATE TABLE users (id INTEGER PRIMARY KEY)", "INSERT INTO users VALUES "+tt.users,
+				"CREATE TABLE likes (post INTEGER, member INTEGER REFERENCES users (id), PRIMARY KEY (post, member))")
+			session := env.NewSession()
+			flushAfter := func(command ...any) {
+				env.Do(command...)
+				env.ScanTable("likes")
+				env.PassUntilFlushed(session)
+			}
+			flushAfter("SADD", "likes:7", 1, 2)
+
+			flushAfter(tt.removal...)
+			env.Exec("DELETE FROM likes WHERE member = 2", "INSERT OR IGNORE INTO users VALUES (2)")
+			flushAfter("SADD", "likes:7", 2)
+
+			env.AssertRows("SELECT count(*) FROM likes WHERE member = 2", "1")
+		})
+	}
 }
