@@ -73,6 +73,10 @@ func (m *Mapping) warnings(r *route.Route, earlier columnWriters) []string {
 			"no statement uses :%s: use it, or remove it unless its type is meant to select the entries", name))
 	}
 
+	if r.WhyNoRecheck != "" {
+		warnings = append(warnings, "recheck has no effect, because "+r.WhyNoRecheck)
+	}
+
 	for _, other := range earlier.rivalsOf(m) {
 		contested := m.contestedColumns(other)
 		if len(contested) == 0 {

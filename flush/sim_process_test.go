@@ -175,7 +175,7 @@ func (w *world) startScans(ctx context.Context, p *process, session *Session) (s
 	stopScans := session.worker.StartScans(ctx)
 	var drains sync.WaitGroup
 	drains.Go(func() {
-		for !w.events.has(marksPileUp) && sleep(ctx, 3*p.cfg.Interval) == nil {
+		for !w.events.has(marksPileUp) && !w.takes.skipsDrains && sleep(ctx, 3*p.cfg.Interval) == nil {
 			w.checkDrain(ctx, p)
 		}
 	})

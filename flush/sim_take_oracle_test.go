@@ -39,6 +39,7 @@ type takeModel struct {
 	writes     int            // the number of increments and entries
 	mayDrop    map[int64]bool // the parked entries that the operator has asked to drop
 
+	skipsDrains   bool           // drains would make most rounds full despite Recheck
 	removedFields map[int64]bool // of seen; nil unless its mapping has missing: delete
 	reappeared    []int64        // the deleted rows of seen that a database restore brought back
 

@@ -134,6 +134,7 @@ func (w *world) runTakes() {
 	}
 	w.checkLossIsReported()
 	w.checkSeenConverges()
+	w.checkEditIsCorrected()
 	w.checkKeptKeys()
 }
 

@@ -28,11 +28,13 @@ func (s *Session) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferre
 	for _, page := range b.Pages {
 		key := page.StartMark.Key
 		if alreadyDeferred[key] {
+			s.rechecks.Forget(key) // part of the page may have been written
 			delete(rcpt.WaitingSince, key)
 			continue
 		}
 		if hasWaitingChanges(b, key) {
 			page.Waits = true
+			page.Round.LeaveSurplus() // the waiting change may be a delete
 		}
 		rcpt.pages = append(rcpt.pages, page)
 		if page.Waits && page.IsComplete() {
