@@ -28,6 +28,7 @@ const (
 	hashWithSQL layout = "sql"    // as counterHash, with a statement for each entry
 	visitQueue  layout = "queue"  // JSON in the list visits, to be appended to visits
 	largeStream layout = "stream" // large entries in one stream
+	leaderboard layout = "board"  // one sorted set, which is flushed before the measurement
 )
 
 // largeEntryBytes is the size of an entry of largeStream.
@@ -50,6 +51,10 @@ type buffer struct {
 	HasOrphans bool `json:"has_orphans"` // there are 1% more entries, for deleted articles
 	HasTrigger bool `json:"has_trigger"` // a trigger maintains updated_at
 	UsesSQL    bool `json:"uses_sql"`    // a statement inserts each entry of visitQueue
+
+	// These fields are for the part large.
+	Change  boardChange   `json:"change"`
+	Recheck time.Duration `json:"recheck"`
 }
 
 // bufferOf returns a buffer whose size makes each layout take about the same time.
@@ -91,6 +96,8 @@ func (u buffer) mappings() []flush.Mapping {
 		m.Keys = strings.NewReplacer("{", "{{", "}", "}}").Replace(u.keyPrefix()) + "{id}"
 		m.Follow = u.Layout == followed
 		return []flush.Mapping{m}
+	case leaderboard:
+		return []flush.Mapping{u.boardMapping()}
 	case visitQueue:
 		return []flush.Mapping{{Keys: "visits", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "visits", Write: flush.Insert,
 			Columns: []flush.Column{{Name: "article", Type: flush.Int64}, {Name: "path", Type: flush.Text}, {Name: "millis", Type: flush.Int64}}}}
@@ -187,6 +194,8 @@ func (u buffer) addEntries(ctx context.Context, p redis.Pipeliner, markSHA strin
 		case u.Layout == visitQueue:
 			id := strconv.Itoa(i)
 			args = append(args, `{"article":`+id+`,"path":"/articles/`+id+`/comments","millis":`+strconv.Itoa(amountOf(i))+`}`)
+		case u.Layout == leaderboard:
+			args = append(args, 1, playerName(i))
 		case u.Layout != counterKeys:
 			args = append(args, u.counterName(i), amountOf(i%u.Articles))
 		case isCluster:
@@ -197,7 +206,10 @@ func (u buffer) addEntries(ctx context.Context, p redis.Pipeliner, markSHA strin
 	}
 
 	if args != nil {
-		command := map[layout][]any{counterHash: {"HSET", "views"}, hashWithSQL: {"HSET", "views"}, counterKeys: {"MSET"}, visitQueue: {"RPUSH", "visits"}}[u.Layout]
+		command := map[layout][]any{
+			counterHash: {"HSET", "views"}, hashWithSQL: {"HSET", "views"}, counterKeys: {"MSET"}, visitQueue: {"RPUSH", "visits"},
+			leaderboard: {"ZADD", boardKey},
+		}[u.Layout]
 		p.Do(ctx, append(command, args...)...)
 	}
 }
@@ -238,7 +250,7 @@ func (u buffer) tableStatements(kind sqlfence.Dialect) []string {
 	switch {
 	case u.HasParents:
 		return u.tablesWithParents(kind)
-	case u.Layout == mirror, u.Layout == followed, u.Layout == largeStream:
+	case u.Layout == mirror, u.Layout == followed, u.Layout == largeStream, u.Layout == leaderboard:
 		return nil
 	case u.Layout == visitQueue:
 		return []string{"CREATE TABLE visits (id " + serialTypes[kind] + " PRIMARY KEY, article BIGINT NOT NULL, path VARCHAR(200) NOT NULL, millis BIGINT NOT NULL)"}
@@ -260,6 +272,8 @@ func (u buffer) checkWritten(ctx context.Context, db *sql.DB) error {
 	switch u.Layout {
 	case mirror, followed:
 		return checkPoints(ctx, db, slices.Repeat([]int{u.Edition}, u.Entries))
+	case leaderboard:
+		return u.checkBoard(ctx, db)
 	case largeStream:
 		query = fmt.Sprintf("SELECT count(*), count(CASE WHEN length(body) = %d THEN 1 END) FROM log", largeEntryBytes)
 	case visitQueue:

@@ -16,6 +16,7 @@
 //	trips        round trips for 1,000 rows with each layout, on one server and on three primaries
 //	search       one scan for 100 counters among many other keys, and the keyspace walks for 20 mappings
 //	follow       change capture latency, and the commands sent while idle
+//	large        the cost of one change in a large sorted set, with and without recheck, and with -baseline
 //	application  the latency of an application that updates the rows that the flush increments
 //	load         the time and memory to repopulate an empty Redis, compared with the flush time
 //	memory       the worker's peak memory with backlogs of up to 10,000,000 entries
@@ -30,9 +31,9 @@
 //	sql     like hash, with one statement per entry
 //	stream  large entries of a stream
 //
-// The orphans, cluster, search, follow and memory parts use one database: PostgreSQL if -db lists it, and otherwise the
-// first. The memory part prefers SQLite for its queue. The pools, distance and trips parts use SQLite only if -db
-// lists nothing else.
+// The orphans, cluster, search, follow, large and memory parts use one database: PostgreSQL if -db lists it, and
+// otherwise the first. The memory part prefers SQLite for its queue. The pools, distance and trips parts use SQLite
+// only if -db lists nothing else.
 //
 // The plain pool of the pools part uses pgx's defaults, or charset=utf8mb4&parseTime=True&loc=Local on MariaDB. In the
 // orphans part, the job also has a parent mapping, and each workload runs with and without an updated_at trigger.

@@ -55,7 +55,7 @@ var parts = map[string]func(*bench, context.Context) error{
 	"speed": (*bench).measureSpeeds, "produce": (*bench).measureProducers, "take": (*bench).measureTakes, "far": (*bench).measureFarTakes,
 	"distance": (*bench).measureDistance, "cluster": (*bench).measureCluster, "trips": (*bench).measureTrips, "search": (*bench).measureSearch,
 	"follow": (*bench).measureFollow, "application": (*bench).measureApplication, "load": (*bench).measureLoads, "memory": (*bench).measureMemory,
-	"orphans": (*bench).measureOrphans, "pools": (*bench).measurePools,
+	"orphans": (*bench).measureOrphans, "pools": (*bench).measurePools, "large": (*bench).measureLargeKey,
 }
 
 // kinds are the databases by their names for -db.
@@ -63,7 +63,7 @@ var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": s
 
 // The defaults of the lists, which have all choices.
 const (
-	allParts     = "speed,produce,take,orphans,far,pools,distance,cluster,trips,search,follow,application,load,memory"
+	allParts     = "speed,produce,take,orphans,far,pools,distance,cluster,trips,search,follow,large,application,load,memory"
 	allDatabases = "sqlite,postgres,mariadb"
 	allLayouts   = "mirror,follow,keys,hash,queue,sql,stream"
 )
@@ -91,7 +91,7 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 3")
 	flag.IntVar(&o.batch, "batch", 0, "entries per transaction of the flush and of the loop; 0 means their defaults")
 	flag.StringVar(&o.profile, "profile", "", "write a CPU profile of each cell's last worker into this folder")
-	flag.StringVar(&o.baseline, "baseline", "", "a build of this program with another release, which the part orphans also measures")
+	flag.StringVar(&o.baseline, "baseline", "", "a build of this program with another release, which the parts orphans and large also measure")
 	flag.Parse()
 	if err := run(ctx, os.Stdout, o); err != nil {
 		fmt.Fprintln(os.Stderr, "flushbench:", err)

@@ -152,7 +152,7 @@ func (db target) exec(ctx context.Context, statements ...string) error {
 
 // dropTables drops all tables, so that the database has seen no worker and has nothing to tidy up.
 func (db target) dropTables(ctx context.Context) error {
-	names := []string{table, "visits", "articles", "log", "lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
+	names := []string{table, "visits", "articles", "log", "scores", "lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
 	return each(len(names), func(i int) error { return db.exec(ctx, "DROP TABLE IF EXISTS "+names[i]) })
 }
 

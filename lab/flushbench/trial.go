@@ -46,14 +46,14 @@ type trial struct {
 }
 
 func (t trial) name() string {
-	name := fmt.Sprint(t.db.Kind, " ", t.Layout, " ", t.Entries, " ", t.do, " ", t.on.name, " ", t.path, " ", t.start)
+	name := fmt.Sprint(t.db.Kind, " ", t.Layout, " ", t.Entries, " ", t.do, " ", t.on.name, " ", t.path, " ", t.start, " ", t.Change)
 	for _, flag := range []struct {
 		word  string
 		isSet bool
 	}{
 		{"following", t.Follows}, {"changed", t.Edition > 0},
 		{"sql", t.UsesSQL}, {"trigger", t.HasTrigger}, {"orphans", t.HasOrphans}, {"baseline", t.program != ""},
-		{"plain", t.usesPlainPool},
+		{"plain", t.usesPlainPool}, {"recheck", t.Recheck > 0},
 	} {
 		if flag.isSet {
 			name += " " + flag.word
@@ -147,7 +147,7 @@ func (b *bench) prepare(ctx context.Context, t trial) error {
 		err = t.addOthers(ctx, t.on)
 	}
 
-	if err == nil && t.start == cold && t.do != doBulk {
+	if err == nil && (t.start == cold || t.Layout == leaderboard) && t.do != doBulk {
 		err = t.fill(ctx, t.on)
 	}
 

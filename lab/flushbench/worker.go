@@ -68,6 +68,8 @@ type result struct {
 
 	First  firstBatch `json:"first"`
 	Method string     `json:"method"` // with which a flush follows
+
+	RowsRead int `json:"rows_read"` // only for a leaderboard
 }
 
 // A firstBatch is the part of a result up to the end of the first batch, which bears the fixed cost of starting.
@@ -113,6 +115,8 @@ type worker struct {
 	started time.Time
 	cpu     time.Duration
 	method  string
+
+	rowsRead int
 
 	first   atomic.Pointer[firstBatch]
 	written atomic.Int64  // rows
@@ -179,7 +183,7 @@ func (w *worker) begin() error {
 // end stops the clock and sends the result. It returns only when the coordinator has read the CPU time
 // of the servers, because processes of the database end with the worker's connections.
 func (w *worker) end(rows int) error {
-	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory(), Method: w.method}
+	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory(), Method: w.method, RowsRead: w.rowsRead}
 	if batch := w.first.Load(); batch != nil {
 		r.First = *batch
 	}
@@ -232,14 +236,14 @@ func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 
 	var run sync.WaitGroup
 	run.Go(func() { cancel(engine.Run(ctx, locks)) })
-	err = w.watch(ctx, engine)
+	err = w.watch(ctx, engine, db)
 	cancel(nil)
 	run.Wait()
 	return errors.Join(err, locks.Close(context.WithoutCancel(ctx)))
 }
 
 func (w *worker) newEngine(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, log *slog.Logger) (*flush.Engine, error) {
-	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts) }}
+	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts + s.Deletes) }}
 	cfg := flush.Config{Job: job, Mappings: w.Buffer.mappings(), Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace}
 	if w.UsesPlainPool {
 		return flush.Open(ctx, locks, db, w.Kind, cfg)
@@ -267,7 +271,11 @@ func (w *worker) countWritten(rows int) {
 }
 
 // watch stops the clock when a running engine has written all entries.
-func (w *worker) watch(ctx context.Context, engine *flush.Engine) error {
+func (w *worker) watch(ctx context.Context, engine *flush.Engine, db *sql.DB) error {
+	if w.Buffer.Layout == leaderboard {
+		return w.measureBoard(ctx, engine, db)
+	}
+
 	if w.Start != cold {
 		if err := w.warmUp(ctx, engine); err != nil {
 			return err
