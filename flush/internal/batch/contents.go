@@ -1,6 +1,8 @@
 package batch
 
 import (
+	"slices"
+
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -45,6 +47,9 @@ func appendPage(previous *seenPage, r *route.Route, items []rows.Item) *seenPage
 		primaryKeys:       make(map[*route.Route][][]any),
 		unreadableEntries: make(map[string]bool),
 		blockedRoutes:     make(map[*route.Route]bool),
+	}
+	if len(r.Family) == 1 {
+		page.primaryKeys[r] = make([][]any, 0, len(items))
 	}
 	for i := range items {
 		page.addItem(r, &items[i])
@@ -116,11 +121,12 @@ func (b *Batch) addContents(r *route.Route, mark ledger.Mark, lastPage *seenPage
 
 // collectPrimaryKeys returns a mapping's primary keys from all pages up to lastPage, or false if some are unknown.
 func collectPrimaryKeys(lastPage *seenPage, r *route.Route) (primaryKeys [][]any, ok bool) {
+	var byPage [][][]any
 	for page := lastPage; page != nil; page = page.previous {
 		if page.blockedRoutes[r] {
 			return nil, false
 		}
-		primaryKeys = append(primaryKeys, page.primaryKeys[r]...)
+		byPage = append(byPage, page.primaryKeys[r])
 	}
-	return primaryKeys, true
+	return slices.Concat(byPage...), true
 }

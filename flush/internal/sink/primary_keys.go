@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -55,14 +56,14 @@ func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) ([]p
 }
 
 func (s *SQL) readAllKeys(ctx context.Context, r *route.Route) ([]primaryKey, error) {
-	var keys []primaryKey
+	var pages [][]primaryKey
 	for page, err := range s.keyPages(ctx, r) {
 		if err != nil {
 			return nil, err
 		}
-		keys = append(keys, page...)
+		pages = append(pages, page)
 	}
-	return keys, nil
+	return slices.Concat(pages...), nil
 }
 
 // readKeys returns the primary keys that start with one of prefixes, which must be distinct. A prefix that is invalid

@@ -52,7 +52,7 @@ type surplusSearch struct {
 }
 
 func newSurplusSearch(stored []primaryKey) surplusSearch {
-	isSurplus := make(map[string]bool)
+	isSurplus := make(map[string]bool, len(stored))
 	for _, key := range stored {
 		isSurplus[rows.KeyID(key)] = true
 	}
