@@ -44,10 +44,12 @@ func parsePause(text string) Pause {
 	return p
 }
 
+const removedTakePrefix = "the last worker took these keys"
+
 // IsForRemovedTake reports whether a release 0.3 worker set the pause because take was removed from the mapping.
-// That release stores only this text.
+// That release stores only the reason.
 func (p Pause) IsForRemovedTake() bool {
-	return p.Auto && strings.HasPrefix(p.Reason, "the last worker took these keys")
+	return p.Auto && strings.HasPrefix(p.Reason, removedTakePrefix)
 }
 
 // IsPaused reports whether an operator has paused the whole job.

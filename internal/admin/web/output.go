@@ -33,6 +33,14 @@ func (h *handler) readOutput(r *http.Request, offset int64) (schedule.Output, er
 	return h.collector.Output(ctx, nameIn(r, "schedule"), nameIn(r, "job"), r.FormValue("run"), offset)
 }
 
+// outputJSON is a part of a run's output in the HTTP API.
+type outputJSON struct {
+	Run    schedule.Run `json:"run"`
+	Text   string       `json:"text"`
+	Offset int64        `json:"offset"`
+	Next   int64        `json:"next"`
+}
+
 // output serves a run's output, starting at the requested offset.
 func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 	if !h.mayReadOutput(r) {
@@ -55,12 +63,7 @@ func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	writeJSON(w, http.StatusOK, struct {
-		Run    schedule.Run `json:"run"`
-		Text   string       `json:"text"`
-		Offset int64        `json:"offset"`
-		Next   int64        `json:"next"`
-	}{out.Run, out.Text, out.Offset, out.Next})
+	writeJSON(w, http.StatusOK, outputJSON{out.Run, out.Text, out.Offset, out.Next})
 }
 
 // A shownOutput is the data for the "output" template.

@@ -1,24 +1,22 @@
 package clitest
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/contract"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
-
-var update = flag.Bool("update", false, "write the golden files")
 
 // AssertGolden checks that got matches a golden file in testdata.
 func AssertGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
-	if *update {
+	if *contract.Update {
 		require.NoError(t, os.WriteFile(path, []byte(got), 0o600))
 	}
 

@@ -1,0 +1,13 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/contract"
+)
+
+func TestContract(t *testing.T) {
+	contract.Check(t,
+		contract.JSON[build]("Version"),
+	)
+}
