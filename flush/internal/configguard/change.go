@@ -1,7 +1,6 @@
 package configguard
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -25,7 +24,7 @@ func WouldChange(c ledger.Control, routes route.Routes) bool {
 
 // findUnsafeChange compares a mapping with its recorded meaning. If its exact patterns aren't recorded, it is
 // compared with the newest meaning whose Redis keys it takes over.
-func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason string, isUnsafe bool) {
+func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason explanation, isUnsafe bool) {
 	current := Of(r)
 	if recorded, found := rec.lookup(&current); found {
 		return compareMeanings(recorded, &current)
@@ -41,7 +40,7 @@ func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason 
 		}
 		return compareMeanings(&before, &current)
 	}
-	return "", false
+	return explanation{}, false
 }
 
 // isRoutedTo reports whether r gets a Redis key. Several patterns may match the key, but it goes to only one family:
@@ -77,7 +76,7 @@ func (m *Meaning) canReplace(before *Meaning) bool {
 }
 
 // compareMeanings returns the first reason why it is unsafe to go from one meaning to the other.
-func compareMeanings(before, after *Meaning) (reason string, isUnsafe bool) {
+func compareMeanings(before, after *Meaning) (reason explanation, isUnsafe bool) {
 	if before.IsTaken != after.IsTaken {
 		return describeToggledTake(after), true
 	}
@@ -96,58 +95,58 @@ func compareMeanings(before, after *Meaning) (reason string, isUnsafe bool) {
 //	remove take                3, a delta  the row becomes 3
 //	add take                   100         the application loses its Redis key
 //	add take with merge: add   100         the row becomes 200
-func describeToggledTake(after *Meaning) string {
+func describeToggledTake(after *Meaning) explanation {
 	if !after.IsTaken {
-		return fmt.Sprintf(reasonTakeRemoved, after.Keys)
+		return reasonTakeRemoved.with(after.Keys)
 	}
 	if after.onlyReplaces() {
-		return fmt.Sprintf(reasonTakeRemovesKeys, after.Keys)
+		return reasonTakeRemovesKeys.with(after.Keys)
 	}
-	return fmt.Sprintf(reasonTakeCountsTwice, after.Keys)
+	return reasonTakeCountsTwice.with(after.Keys)
 }
 
 // compareMergeRules detects a value that was added to its column and would now replace it, or the reverse.
 // Added and Replaced list where the values of a take mapping come from, such as "field views".
-func compareMergeRules(before, after *Meaning) (reason string, isUnsafe bool) {
+func compareMergeRules(before, after *Meaning) (reason explanation, isUnsafe bool) {
 	formerDeltas := without(before.Added, after.Added)
 	for _, source := range formerDeltas {
 		if slices.Contains(after.Replaced, source) {
-			return fmt.Sprintf(reasonAddRemoved, source, after.Keys), true
+			return reasonAddRemoved.with(source, after.Keys), true
 		}
 	}
 
 	newDeltas := without(after.Added, before.Added)
 	for _, source := range newDeltas {
 		if slices.Contains(before.Replaced, source) {
-			return fmt.Sprintf(reasonAddOnTotals, source, after.Keys), true
+			return reasonAddOnTotals.with(source, after.Keys), true
 		}
 	}
-	return "", false
+	return explanation{}, false
 }
 
 // compareCustomSQL detects deltas that would replace totals because custom SQL was added, edited or removed.
 // Meaning.SQL is sqlAdds if a take mapping's custom SQL seems to add its values, and sqlOther if it doesn't.
-func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
+func compareCustomSQL(before, after *Meaning) (reason explanation, isUnsafe bool) {
 	hadDeltas := before.Added != nil || before.SQL == sqlAdds
 	if hadDeltas && after.SQL == sqlOther {
-		return fmt.Sprintf(reasonSQLMayReplace, after.Keys), true
+		return reasonSQLMayReplace.with(after.Keys), true
 	}
 	if before.SQL == sqlAdds && after.onlyReplaces() {
-		return fmt.Sprintf(reasonAddingSQLRemoved, after.Keys), true
+		return reasonAddingSQLRemoved.with(after.Keys), true
 	}
-	return "", false
+	return explanation{}, false
 }
 
 // compareDeletion detects a switch between never deleting rows and deleting them with their Redis key (OwnsRows).
 // The third option, deleting a row with its entry, is compatible with both.
-func compareDeletion(before, after *Meaning) (reason string, isUnsafe bool) {
+func compareDeletion(before, after *Meaning) (reason explanation, isUnsafe bool) {
 	if before.OwnsRows && !after.deletesRows() {
-		return fmt.Sprintf(reasonRowsWouldStay, after.Keys), true
+		return reasonRowsWouldStay.with(after.Keys), true
 	}
 	if !before.deletesRows() && after.OwnsRows {
-		return fmt.Sprintf(reasonRowsWouldBeDeleted, after.Keys), true
+		return reasonRowsWouldBeDeleted.with(after.Keys), true
 	}
-	return "", false
+	return explanation{}, false
 }
 
 // onlyReplaces reports whether a take mapping has columns, but none with "merge: add". It is false for custom

@@ -7,25 +7,37 @@ import (
 )
 
 func TestContract(t *testing.T) {
+	edit := reasonTakeRemoved.with("views:{id}")
+	single := pauseReasons{fromMeanings: []explanation{edit}}
+	moved := pauseReasons{fromMeanings: []explanation{edit.movedFrom("old")}}
+	joined := pauseReasons{
+		fromMeanings: []explanation{edit, reasonOtherJobTakes.with("old", "views:{id}")},
+		fromData:     objection{id: "erases n views", reason: "any text"},
+	}
+
 	contract.Check(t,
 		contract.Stored[Meaning]("Meaning"),
 		contract.Stored[registration]("Registration"),
-		contract.Text("reasonTakeRemoved", reasonTakeRemoved),
-		contract.Text("reasonTakeRemovesKeys", reasonTakeRemovesKeys),
-		contract.Text("reasonTakeCountsTwice", reasonTakeCountsTwice),
-		contract.Text("reasonAddRemoved", reasonAddRemoved),
-		contract.Text("reasonAddOnTotals", reasonAddOnTotals),
-		contract.Text("reasonSQLMayReplace", reasonSQLMayReplace),
-		contract.Text("reasonAddingSQLRemoved", reasonAddingSQLRemoved),
-		contract.Text("reasonRowsWouldStay", reasonRowsWouldStay),
-		contract.Text("reasonRowsWouldBeDeleted", reasonRowsWouldBeDeleted),
+		contract.Text("reasonTakeRemoved", reasonTakeRemoved.id),
+		contract.Text("reasonTakeRemovesKeys", reasonTakeRemovesKeys.id),
+		contract.Text("reasonTakeCountsTwice", reasonTakeCountsTwice.id),
+		contract.Text("reasonAddRemoved", reasonAddRemoved.id),
+		contract.Text("reasonAddOnTotals", reasonAddOnTotals.id),
+		contract.Text("reasonSQLMayReplace", reasonSQLMayReplace.id),
+		contract.Text("reasonAddingSQLRemoved", reasonAddingSQLRemoved.id),
+		contract.Text("reasonRowsWouldStay", reasonRowsWouldStay.id),
+		contract.Text("reasonRowsWouldBeDeleted", reasonRowsWouldBeDeleted.id),
 		contract.Text("reasonCollapse", reasonCollapse),
-		contract.Text("reasonSharedChangedSet", reasonSharedChangedSet),
-		contract.Text("reasonBothJobsTake", reasonBothJobsTake),
-		contract.Text("reasonOtherJobCopies", reasonOtherJobCopies),
-		contract.Text("reasonOtherJobTakes", reasonOtherJobTakes),
-		contract.Text("reasonOtherJobHalted", reasonOtherJobHalted),
-		contract.Text("reasonMoved", reasonMoved),
+		contract.Text("reasonSharedChangedSet", reasonSharedChangedSet.id),
+		contract.Text("reasonBothJobsTake", reasonBothJobsTake.id),
+		contract.Text("reasonOtherJobCopies", reasonOtherJobCopies.id),
+		contract.Text("reasonOtherJobTakes", reasonOtherJobTakes.id),
+		contract.Text("reasonOtherJobHalted", reasonOtherJobHalted.id),
+		contract.Text("reasonMoved", reasonMoved.id),
+		contract.Text("message of reasonBothJobsTake", reasonBothJobsTake.message),
+		contract.Text("hash of one reason", single.hash()),
+		contract.Text("hash of a moved reason", moved.hash()),
+		contract.Text("hash of joined reasons", joined.hash()),
 		contract.Text("reasonSeparator", reasonSeparator),
 	)
 }

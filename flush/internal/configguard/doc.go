@@ -10,8 +10,7 @@
 //     totals with deltas (counters.go).
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason
-// pauses the mapping again. In the first two cases the message itself is hashed, so rewording it invalidates
-// stored acceptances.
+// pauses the mapping again. The hash covers each reason's ID, and not its message (reasons.go).
 //
 // The package uses these terms:
 //

@@ -1,9 +1,6 @@
 package configguard
 
-import (
-	"fmt"
-	"slices"
-)
+import "slices"
 
 // A mapping, or one field of a hash, can move out of a job that keeps running. The next job has to know whether Redis
 // holds deltas or running totals, so the old job's registration keeps the former meaning until a mapping of any job
@@ -17,7 +14,7 @@ func (reg *registry) findFormer(current []Meaning) []Meaning {
 }
 
 // describeUnsafeMoves returns the reasons why a mapping can't take over data that other jobs have stopped reading.
-func (reg *registry) describeUnsafeMoves(ours *Meaning) (reasons []string) {
+func (reg *registry) describeUnsafeMoves(ours *Meaning) (reasons []explanation) {
 	for _, other := range reg.others {
 		// If several patterns overlap, the mapping continues the one that equals its own.
 		hasExactMatch := slices.ContainsFunc(other.abandoned, func(theirs Meaning) bool {
@@ -31,7 +28,7 @@ func (reg *registry) describeUnsafeMoves(ours *Meaning) (reasons []string) {
 				continue
 			}
 			if reason, isUnsafe := compareMeanings(&theirs, ours); isUnsafe {
-				reasons = append(reasons, fmt.Sprintf(reasonMoved, other.name, reason))
+				reasons = append(reasons, reason.movedFrom(other.name))
 			}
 		}
 	}
