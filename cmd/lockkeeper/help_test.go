@@ -37,25 +37,33 @@ func allCommands(t *testing.T) []*cobra.Command {
 	return all
 }
 
-// Each command and topic has a golden file in testdata. To regenerate them, run go test -run TestHelp -update.
+// Each command and topic has a golden file in the manual. To regenerate them, run go test -run TestHelp -update.
 func TestHelp(t *testing.T) {
 	t.Parallel()
 	const maxColumns = 110
+	const helpDir = "../../docs/reference/help"
+	index := clitest.ReadFile(t, "../../docs/reference/commands.md")
 	var files []string
 	for _, c := range allCommands(t) {
 		path := strings.Fields(c.CommandPath())[1:]
 		name := strings.Join(append([]string{"help"}, path...), "-") + ".txt"
-		files = append(files, filepath.Join("testdata", name))
+		file := filepath.Join(helpDir, name)
+		files = append(files, file)
+		row := "](help/" + name + ") | "
+		if c.HasParent() {
+			row += c.Short + " |"
+		}
+		assert.True(t, strings.Contains(index, row), "docs/reference/commands.md needs a row with", row)
 
 		r := clitest.Run(t, append(path, "--help")...)
 		r.Assert(t, cli.ExitOK, "\n", "")
-		clitest.AssertGolden(t, name, r.Stdout)
+		clitest.AssertGoldenAt(t, file, r.Stdout)
 		for line := range strings.Lines(r.Stdout) {
 			assert.LessOrEqual(t, len([]rune(strings.TrimSuffix(line, "\n"))), maxColumns, c.CommandPath(), line)
 		}
 	}
 
-	goldenFiles, err := filepath.Glob("testdata/help*.txt")
+	goldenFiles, err := filepath.Glob(helpDir + "/*")
 	require.NoError(t, err)
 	for _, file := range goldenFiles {
 		assert.True(t, slices.Contains(files, file), file+" belongs to no command: delete it")

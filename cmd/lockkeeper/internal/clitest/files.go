@@ -15,7 +15,12 @@ import (
 // AssertGolden checks that got matches a golden file in testdata.
 func AssertGolden(t *testing.T, name, got string) {
 	t.Helper()
-	path := filepath.Join("testdata", name)
+	AssertGoldenAt(t, filepath.Join("testdata", name), got)
+}
+
+// AssertGoldenAt is [AssertGolden] for a file in any directory.
+func AssertGoldenAt(t *testing.T, path, got string) {
+	t.Helper()
 	if *contract.Update {
 		require.NoError(t, os.WriteFile(path, []byte(got), 0o600))
 	}
