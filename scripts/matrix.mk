@@ -12,6 +12,14 @@
 #   test-plain-browser              Dashboard                            Current
 #   test-versions-{oldest,newest}   Short, pinned servers (nightly)      Minimum
 
+TEST_PARTS := test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-race-endtoend \
+	test-plain-browser test-plain-drivers test-plain-redis test-plain-valkey
+
+# timed-TARGET makes TARGET and prints its duration. It also appends that line to the file DURATIONS, if that is set.
+timed-%:
+	@$(MAKE) --no-print-directory $*; status=$$?; \
+	printf '%5d s  make %s\n' $$SECONDS $* | tee -a "$${DURATIONS:-/dev/null}"; exit $$status
+
 # make test-all runs these packages without the race detector, in a fraction of the CPU time: they have no goroutines,
 # or their tests mostly start programs. lab/locksim runs both ways. -short leaves the long suites of lab to make test-lab.
 NO_RACE_PATTERN := /internal/(lock/core|flushstate|schedulerules|memredis|test/repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|benchplot|flushbench|scriptbench|schematest|browsertest)$$
