@@ -256,23 +256,25 @@ ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION` + highRowLimit
 //	'trigger'  SET NEW.n = ...  a BEFORE INSERT trigger
 //	'trigger'                   MySQL only: the table may have triggers that the user can't see
 //	'hidden'                    the same, for a mapping without take
+//	'unkeyed'                   a mirror only: no unique index includes a key column
 //	'after'                     MariaDB only: an AFTER INSERT or AFTER UPDATE trigger
 //	'writes'                    MySQL only: any INSERT or UPDATE trigger
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	tableArgs := s.catalogArgs(info)
 
 	text := mysqlIDColumnsSQL + mysqlBeforeTriggersSQL
-	args := slices.Concat(tableArgs, tableArgs, tableArgs)
+	args := slices.Concat(tableArgs, tableArgs)
 	if info.table.IsMirror() {
 		text += mysqlNoKeyIndexSQL
 		args = append(args, tableArgs...)
 		args = append(args, strings.Join(columnNames(info.table.Key), ","))
 	}
 	if s.isMariaDB {
-		return text + mariaDBAfterTriggersSQL + highRowLimit, args
+		return text + mariaDBAfterTriggersSQL + highRowLimit, append(args, tableArgs...)
 	}
 
 	text += mysqlWriteTriggersSQL
+	args = append(args, tableArgs...)
 
 	// MySQL hides triggers entirely from a user without the TRIGGER privilege. The table of a take mapping is
 	// then assumed to have one.
@@ -290,12 +292,14 @@ const mysqlIDColumnsSQL = `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'c
 	`CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
 WHERE ` + mysqlIsTable + ` AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')`
 
-// mysqlNoKeyIndexSQL selects the 'unkeyed' row unless a unique index has only key columns. It takes catalogArgs, and
-// the comma-separated names of those columns.
+// mysqlNoKeyIndexSQL selects the 'unkeyed' row unless a unique index includes a key column. It takes catalogArgs, and
+// the comma-separated names of the key columns.
+//
+// An index with further columns counts too. With the key id and the index (id, day), the table has several rows per key
+// by design, and an update by key would overwrite those of earlier days.
 const mysqlNoKeyIndexSQL = `
 UNION ALL SELECT 'unkeyed', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM information_schema.STATISTICS
-WHERE ` + mysqlIsTable + ` AND NON_UNIQUE = 0
-GROUP BY INDEX_NAME HAVING min(find_in_set(lower(coalesce(COLUMN_NAME, '')), lower(?))) > 0)`
+WHERE ` + mysqlIsTable + ` AND NON_UNIQUE = 0 AND find_in_set(lower(COLUMN_NAME), lower(?)) > 0)`
 
 // mysqlIsTriggerOfTable is the equivalent of mysqlIsTable for information_schema.TRIGGERS.
 const mysqlIsTriggerOfTable = "EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ?"

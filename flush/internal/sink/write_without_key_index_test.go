@@ -19,7 +19,7 @@ func TestMirrorWithoutUniqueIndexUpdatesItsRows(t *testing.T) {
 	for name, extra := range map[string]string{
 		"no index":    "",
 		"plain index": ", KEY (id)",
-		"wider index": ", other bigint, UNIQUE (id, other)",
+		"other index": ", other bigint UNIQUE",
 		"versioned":   ", lockkeeper_version bigint NOT NULL DEFAULT 0",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -43,6 +43,32 @@ func TestMirrorWithoutUniqueIndexUpdatesItsRows(t *testing.T) {
 				env.PassUntilFlushed(session)
 				env.AssertRows("SELECT id FROM player", "1")
 			}, players, tags)
+		})
+	}
+}
+
+// A unique index on the key and another column means that the key's other rows aren't duplicates.
+func TestMirrorWithWiderUniqueIndexKeepsOtherRows(t *testing.T) {
+	t.Parallel()
+	players := flush.Mapping{
+		Keys: "player:{id}", Table: "player", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64"),
+	}
+	for name, tc := range map[string]struct{ index, want string }{
+		"column with a default": {"PRIMARY KEY (season, id)", "1:10;2:20;3:31"},
+		"mapped column":         {"UNIQUE (id, n)", "1:10;2:20;3:30;3:31"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE player (id bigint, season int DEFAULT 3, n bigint, "+tc.index+")",
+					"INSERT INTO player VALUES (7, 1, 10), (7, 2, 20)")
+				session := env.NewSession()
+
+				for _, n := range []string{"30", "31"} {
+					env.SetMarked("player:7", "n", n)
+					env.PassUntilFlushed(session)
+				}
+				env.AssertRows("SELECT concat_ws(':', season, n) FROM player ORDER BY season, n", tc.want)
+			}, players)
 		})
 	}
 }
