@@ -2,13 +2,16 @@ package dialect
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
-// FindMissingGrants returns a GRANT statement for each table on which the user lacks a privilege. It checks the mapped
-// tables, lockkeeper_fence and, if takes is set, the tables for take mappings. It omits what it can't check.
+// FindMissingGrants returns a GRANT statement for each table, schema and sequence on which the user lacks a privilege.
+// It checks the mapped tables, lockkeeper_fence and, if takes is set, the tables for take mappings. It omits what it
+// can't check.
 //
 // MySQL denies access to a table whether or not it exists, so a statement may have to wait for the migration.
 func (db *DB) FindMissingGrants(
@@ -40,6 +43,41 @@ func (db *DB) FindMissingGrants(
 	for _, t := range mapped {
 		name := newTableInfo(db.server, t).quotedName
 		addIfDenied(db.probeAccess(ctx, q, t, name), name, t.requiredPrivileges()...)
+		for _, grant := range db.findUsageGrants(ctx, q, t) {
+			if !slices.Contains(grants, grant) {
+				grants = append(grants, grant)
+			}
+		}
+	}
+	return grants
+}
+
+// findUsageGrants returns the missing grants on a table's schema, and on the sequences that fill the unmapped columns of
+// its new rows.
+func (db *DB) findUsageGrants(ctx context.Context, q Queryer, t *Table) (grants []string) {
+	text := db.server.facts().usageGrantsQuery
+	if text == "" {
+		return nil
+	}
+	schema, name, hasSchema := strings.Cut(t.Name, ".")
+	if !hasSchema {
+		schema, name = "", t.Name
+	}
+
+	info := newTableInfo(db.server, t)
+	scan := func(rows *sql.Rows) error {
+		var column, grant string
+		if err := rows.Scan(&column, &grant); err != nil {
+			return err
+		}
+		usesDefault := t.Write != Update && !info.hasInKey(column) && !info.hasColumn(t.Columns, column)
+		if column == "" || usesDefault {
+			grants = append(grants, grant)
+		}
+		return nil
+	}
+	if err := query(ctx, q, scan, text, schema, name); err != nil {
+		return nil
 	}
 	return grants
 }

@@ -396,3 +396,46 @@ func TestCheckListsAllMissingGrants(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckListsGrantsOnSchemasAndSequences(t *testing.T) {
+	t.Parallel()
+	const queue = "keys: q, source: list, take: true"
+	for _, tt := range []struct {
+		name, mapping string
+		usageGrants   int
+	}{
+		{name: "serial column", mapping: queue + ", table: log", usageGrants: 1},
+		{name: "another schema", mapping: queue + ", table: App.log", usageGrants: 2},
+		{name: "mapped serial column", mapping: "keys: 'p:{id}', table: log, key: {id: int64}"},
+		{name: "only updates", mapping: "keys: 'p:{n}', table: log, write: update, key: {n: int64}"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			database := storetest.NewDatabase(t, "PostgreSQL")
+			admin := database.Open(t)
+			user := rand.Text()
+			storetest.Exec(t, admin, `CREATE USER "`+user+`" PASSWORD 'pw'`)
+			storetest.Exec(t, admin, `CREATE SCHEMA "App"`)
+			for _, table := range []string{"log", `"App".log`} {
+				storetest.Exec(t, admin, "CREATE TABLE "+table+" (id bigserial PRIMARY KEY, n bigint UNIQUE, line text)")
+			}
+			asUser, err := url.Parse(database.URL)
+			require.NoError(t, err)
+			asUser.User = url.UserPassword(user, "pw")
+			redis := redistest.Start(t)
+			file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{"+tt.mapping+", columns: {line: text}}]\n")
+			run := func(databaseURL string, args ...string) clitest.Result {
+				env := []string{cli.EnvDatabase + "=" + databaseURL}
+				return clitest.Call(t.Context(), t, env, append(args, "-f", file, "--redis", redis.URL())...)
+			}
+			run(database.URL, "flush", "migrate").Assert(t, cli.ExitOK, "", "")
+
+			checked := run(asUser.String(), "flush", "check", "--tables")
+
+			assert.Equal(t, strings.Count(checked.Stderr, "GRANT USAGE"), tt.usageGrants, checked.Stderr)
+			for _, grant := range regexp.MustCompile(`GRANT .*;`).FindAllString(checked.Stderr, -1) {
+				storetest.Exec(t, admin, grant)
+			}
+			run(asUser.String(), "flush", "check", "--tables").Assert(t, cli.ExitOK, "match their mappings\n", "")
+		})
+	}
+}
