@@ -95,3 +95,27 @@ func TestReturningMemberIsWrittenAgain(t *testing.T) {
 		})
 	}
 }
+
+func TestScanSkipsDeletedKeyThatChangeCaptureHasHandled(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		Name: "likes", Keys: "likes:{post}", Source: flush.Sets, Each: &flush.Each{},
+		Follow: true, Scan: time.Hour, Repeatable: true,
+		Values: flushtest.Columns("post int64", "member int64"), SQL: []string{"INSERT INTO likes VALUES (:post, :member)"},
+	})
+	env.Exec("CREATE TABLE likes (post INTEGER, member INTEGER)")
+	session := env.NewSession()
+	env.Do("SADD", "likes:7", 1)
+	env.Do("SADD", "likes:8", 1)
+	env.ScanTable("likes")
+	env.PassUntilFlushed(session)
+
+	// The mark stands in for change capture, which misses the second delete.
+	env.DeleteMarked("likes:7")
+	env.Do("DEL", "likes:8")
+	env.PassUntilFlushed(session)
+	result := env.ScanTable("likes")
+
+	assert.Equal(t, result.Gone, 2)
+	assert.Equal(t, result.Changed, 1)
+}
