@@ -23,43 +23,64 @@ func TestWaitingJobsSurviveRestartAndFailover(t *testing.T) {
 		sentinel := redistest.StartSentinel(t)
 		url := "redis-sentinel://" + strings.Join(sentinel.Addrs(), ",") + "/" + redistest.SentinelName
 		sentinel.WaitForStable()
-		testWaitingJobs(t, url, sentinel.Primary)
+		testWaitingJobs(t, url, sentinel.Primary, sentinel.WaitForStable)
 	})
 	t.Run("Cluster", func(t *testing.T) {
 		cluster := redistest.StartFailoverCluster(t)
-		testWaitingJobs(t, clitest.ClusterURL(cluster.Servers...), func() *redistest.Server { return cluster.Primary("lockkeeper:db") })
+		primary := func() *redistest.Server { return cluster.Primary("lockkeeper:db") }
+		testWaitingJobs(t, clitest.ClusterURL(cluster.Servers...), primary, cluster.Heal)
 	})
 }
 
 // testWaitingJobs queues one-off jobs behind a held semaphore, and then replaces the scheduler and the Redis primary.
-func testWaitingJobs(t *testing.T, url string, primary func() *redistest.Server) {
+func testWaitingJobs(t *testing.T, url string, primary func() *redistest.Server, waitForReplicas func()) {
 	const jobs = 6
+	const waiting = "waiting for a slot of db"
 	const script = "mkdir OUT.$LOCKKEEPER_SLOT && sleep 0.2 && echo $LOCKKEEPER_SLOT >> OUT && rmdir OUT.$LOCKKEEPER_SLOT"
 	f := &fleet{t: t, out: filepath.Join(t.TempDir(), "out")}
 	env := []string{"LOCKKEEPER_REDIS=" + url}
+	list := func() string { return clitest.RunWithEnv(t, env, "schedule", "ls", "-f", f.file).Stdout }
+	start := func() *clitest.Process {
+		process := clitest.Start(t, env, "schedule", "run", "-f", f.file)
+		process.WaitForLog("msg=started")
+		return process
+	}
 	waitForAll := func(text string) {
-		redistest.WaitFor(t, "all jobs show "+text, func() bool {
-			return strings.Count(clitest.RunWithEnv(t, env, "schedule", "ls", "-f", f.file).Stdout, text) == jobs
-		})
+		redistest.WaitFor(t, "all jobs show "+text, func() bool { return strings.Count(list(), text) == jobs })
 	}
 	primary().Do(t, "SET", "lockkeeper:db", "another program")
 
-	var config strings.Builder
-	at := time.Now().Add(10 * time.Second).Format(time.RFC3339)
-	for i := range jobs {
-		fmt.Fprintf(&config, "  - {name: j%d, at: %s, leader: %t, semaphore: db, shell: %s}\n", i, at, i%2 == 0, script)
-	}
-	f.file = f.writeConfig(config.String() + "semaphores: {db: 2}\n")
-	first := clitest.Start(t, env, "schedule", "run", "-f", f.file)
-	waitForAll("waiting for a slot of db")
+	// A job that is loaded after its time is missed. If that happens on a busy host, try new jobs with a later time.
+	var first *clitest.Process
+	for lead := 2 * time.Second; ; lead *= 2 {
+		var config strings.Builder
+		at := time.Now().Add(lead).Format(time.RFC3339Nano)
+		for i := range jobs {
+			fmt.Fprintf(&config, "  - {name: j%d-%s, at: %s, leader: %t, semaphore: db, shell: %s}\n", i, lead, at, i%2 == 0, script)
+		}
+		f.file = f.writeConfig(config.String() + "semaphores: {db: 2}\n")
+		first = start()
 
-	clitest.Start(t, env, "schedule", "run", "-f", f.file)
-	clitest.Start(t, env, "schedule", "run", "-f", f.file)
+		var areAllWaiting bool
+		redistest.WaitFor(t, "all jobs wait, or one is missed", func() bool {
+			table := list()
+			areAllWaiting = strings.Count(table, waiting) == jobs
+			return areAllWaiting || strings.Contains(table, "JOB MISSED")
+		})
+		if areAllWaiting {
+			break
+		}
+		first.SignalAndWait(syscall.SIGTERM)
+	}
+
+	start()
+	start()
 	first.SignalAndWait(syscall.SIGTERM)
+	waitForReplicas() // or the failover could lose the holder of the semaphore
 	old := primary()
 	old.Kill()
 	redistest.WaitFor(t, "a replica is promoted", func() bool { return primary() != nil && primary() != old })
-	waitForAll("waiting for a slot of db")
+	waitForAll(waiting)
 	primary().Do(t, "DEL", "lockkeeper:db")
 	waitForAll(" done ")
 
