@@ -19,17 +19,34 @@ const (
 // errDormant ends the term of a leader whose job is dormant.
 var errDormant = errors.New("schedule: the job has no more ticks")
 
-// A oneOff is the time of a single tick, in Unix milliseconds.
-type oneOff int64
+// A oneOff is the time of a single tick.
+type oneOff struct {
+	unixMilli int64
+	zone      *time.Location // only for display; String omits it, so that the instant alone identifies the tick
+}
 
 // At returns a [When] with a single tick at t, truncated to the millisecond. All schedulers must use the same t, so
 // don't derive it from the current time. The job can't have Jitter.
 //
 // A scheduler must load the job before t. Otherwise, the job may already have run under another name, or before Redis
 // lost its data, so the tick is skipped. The log and JobStatus.Missed report that, but Job.Ended is not called.
-func At(t time.Time) When { return oneOff(t.UnixMilli()) }
+//
+// Monitoring shows the time in t's location, if that is from the time zone database.
+func At(t time.Time) When {
+	return oneOff{unixMilli: t.UnixMilli(), zone: displayZone(t.Location().String())}
+}
 
-func (o oneOff) time() time.Time { return time.UnixMilli(int64(o)).UTC() }
+// displayZone returns the named time zone, or UTC if it is unknown or varies between hosts.
+func displayZone(name string) *time.Location {
+	zone, err := time.LoadLocation(name)
+	if err != nil || zone == time.Local {
+		return time.UTC
+	}
+
+	return zone
+}
+
+func (o oneOff) time() time.Time { return time.UnixMilli(o.unixMilli).UTC() }
 
 func (o oneOff) Next(after time.Time) time.Time {
 	if after.Before(o.time()) {
@@ -43,7 +60,7 @@ func (o oneOff) String() string { return "at " + o.time().Format(time.RFC3339Nan
 
 func (o oneOff) check(j *Job) error {
 	switch {
-	case o <= 0 || o.time().Year() > 9999:
+	case o.unixMilli <= 0 || o.time().Year() > 9999:
 		return fmt.Errorf("%s: must be after the Unix epoch, and before the year 10000", o)
 	case j.Jitter > 0:
 		return errors.New("a one-off job can't have jitter")
@@ -55,6 +72,30 @@ func (o oneOff) check(j *Job) error {
 func (j *Job) isOneOff() bool {
 	_, ok := j.When.(oneOff)
 	return ok
+}
+
+// oneOffZones returns the time zones of the one-off jobs, for the heartbeat.
+func (set *jobSet) oneOffZones() map[string]string {
+	zones := make(map[string]string)
+	for _, r := range set.runners {
+		if o, isOneOff := r.When.(oneOff); isOneOff && o.zone != time.UTC {
+			zones[r.Name] = o.zone.String()
+		}
+	}
+
+	return zones
+}
+
+// inReportedZone returns o in the time zone that the job's schedulers report, if any.
+func (o oneOff) inReportedZone(job string, schedulers []jobstore.SchedulerInfo) oneOff {
+	for _, m := range schedulers {
+		if name := m.OneOffZones[job]; name != "" {
+			o.zone = displayZone(name)
+			break
+		}
+	}
+
+	return o
 }
 
 // isDormant reports whether a one-off job with this plan has nothing left to run or report, unless it is triggered.
@@ -70,23 +111,23 @@ func (j *Job) isDormant(run plannedRun, st jobstore.State, now time.Time) bool {
 
 // describe sets the fields that are specific to a one-off job, in a status that is otherwise complete.
 func (o oneOff) describe(s *JobStatus, st jobstore.State) {
-	s.At = o.time()
+	s.At = o.time().In(o.zone)
 	if st.DoneUntil == 0 || s.Current() != nil {
 		return
 	}
 
-	at := int64(o)
+	at := o.unixMilli
 	isTickDone := st.DoneUntil == at && st.Since != at // unlike LastClaimed, this survives data loss and a rename
 	switch {
 	case !s.Next.IsZero():
 		if time.UnixMicro(st.NowMicros).Sub(s.At) > oneOffLateAfter {
-			s.Due = s.At
+			s.Due = o.time()
 		}
 	case isTickDone, st.LastClaimed >= at, st.Started >= at:
 		s.Done = true
 	case st.Paused != nil:
 	case st.Created > 0 && st.Created < at:
-		s.Missed = s.At
+		s.Missed = o.time()
 	default:
 		s.Missed = time.UnixMilli(max(at, st.DoneUntil)).UTC()
 	}

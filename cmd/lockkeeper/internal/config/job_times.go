@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ func (r *reader) jobTimes(c *Command, n *node, o map[string]entry) {
 		}
 	case "at":
 		if at, ok := r.instant(e, c.Location); ok {
-			c.When = schedule.At(at)
+			c.When = schedule.At(at.In(cmp.Or(c.Location, time.UTC)))
 			c.IsOneOff = true
 			r.tryJob(e, schedule.Job{When: c.When, Jitter: c.Jitter})
 		}
