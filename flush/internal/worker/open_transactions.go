@@ -29,7 +29,11 @@ func (s *Session) refreshOpenTransactions(ctx context.Context, search *parentSea
 		open[id] = firstSeen
 	}
 	search.transactions = open
-	search.mayBeUncommitted = open.hasLongRunning()
+
+	// A transaction that has just ended may have committed after this batch missed its row, so it counts once more.
+	hadLongTransaction := search.hasLongTransaction
+	search.hasLongTransaction = open.hasLongRunning()
+	search.mayBeUncommitted = search.hasLongTransaction || hadLongTransaction
 }
 
 // hasLongRunning reports whether a transaction has been open for at least half the time that a change waits for

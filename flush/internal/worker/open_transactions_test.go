@@ -1,0 +1,60 @@
+package worker_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
+)
+
+// beforeQuery is a pgx.QueryTracer that runs before each query.
+type beforeQuery func(query pgx.TraceQueryStartData)
+
+func (f beforeQuery) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+	f(query)
+	return ctx
+}
+
+func (beforeQuery) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+// The transaction commits after the worker has missed its row, but before the worker lists the open transactions.
+func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	witness := lateEvents()
+	witness.Keys, witness.Table = "others", "other"
+	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t), lateEvents(), witness)
+	env.CreateChildren("event (post bigint, n bigint")
+	env.Exec("CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
+	tx := env.HoldLocks("INSERT INTO post (id) VALUES (7)")
+
+	var isCommitDue atomic.Bool
+	config, err := pgx.ParseConfig(env.Database.URL)
+	env.RequireNoError(err)
+	config.Tracer = beforeQuery(func(query pgx.TraceQueryStartData) {
+		if strings.Contains(query.SQL, "virtualtransaction") && isCommitDue.Swap(false) {
+			assert.NoError(t, tx.Commit())
+		}
+	})
+	pool := stdlib.OpenDB(*config)
+	t.Cleanup(func() { _ = pool.Close() })
+	env.StartWorker("a", env.NewSink(pool), nil)
+
+	env.Do("RPUSH", "events", `{"post":7,"n":1}`)
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "1")
+	env.Do("RPUSH", "others", `{"post":9,"n":1}`)
+	env.WaitForStatus("the minimum wait has passed", func(s flush.Status) bool { return droppedCount(s) > 0 })
+	isCommitDue.Store(true)
+
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
+	env.AssertRows("SELECT post FROM event", "7")
+}
