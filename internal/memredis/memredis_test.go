@@ -256,7 +256,7 @@ func TestTimeComesFromTheClock(t *testing.T) {
 func TestCommandsOfAllScriptsAreKnown(t *testing.T) {
 	ignored := []string{
 		"COUNT", "CREATE", "GROUPS", "KEEPTTL", "LIMIT", "MATCH", "MAXLEN", "MINID", "NUMSUB", "PXAT", "SETID",
-		"WITHSCORES", "WRONGTYPE", "INVALIDOBJ",
+		"NOVALUES", "WITHSCORES", "WRONGTYPE", "INVALIDOBJ",
 		"CLUSTER", "SLOTS", // sent only to a cluster
 		"EVALSHA", // a script checks the permission, but doesn't call it
 	}
