@@ -50,6 +50,7 @@ func TestRepeatedReloadsKeepLeadersAndLeakNoGoroutines(t *testing.T) {
 		}
 
 		runs.assertNew(t, "a 1m0s@1m0s")
+		runtime.GC() // NumGoroutine counts exited goroutines while a collection is freeing their stacks
 		assert.LessOrEqual(t, runtime.NumGoroutine()-before, reloads/4, "leaked goroutines")
 	})
 }
