@@ -169,7 +169,9 @@ func TestOutputIsStoredBeforeOutcomeAfterOutage(t *testing.T) {
 		}
 
 		defer a.start().stop()
-		time.Sleep(time.Hour + 2*maxUploadTries*uploadEvery + time.Millisecond)
+		time.Sleep(time.Hour + startDelay + 2*maxUploadTries*uploadEvery)
+		// Recover between two uploads. The outcome doesn't wait for an upload that has just failed.
+		time.Sleep(uploadEvery / 2)
 		isDown.Store(false)
 
 		for range 1000 {
