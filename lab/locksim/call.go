@@ -142,7 +142,7 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 		switch {
 		case c.told == toldHeld:
 			all = append(all, "held")
-		case sim.inFaultWindow(p.name, c.from, now):
+		case sim.inFaultWindow(p.name, c.from, now), c.mayHaveTimedOutInSpike(now):
 			all = append(all, "unavailable")
 		}
 
@@ -177,6 +177,14 @@ func (sim *simulation) isTooFarToConfirm() bool {
 	}
 
 	return core.RenewTimeout(shortest) < (breaker.TripsToConnect+1)*2*sim.latency
+}
+
+// mayHaveTimedOutInSpike reports whether a latency spike explains the timeout of a Try or Adopt. Such a call has only the
+// lease's validity, and may spend half of it waiting for an earlier call's undo. Seed 1798885200 shows this.
+func (c *call) mayHaveTimedOutInSpike(now oracle.Time) bool {
+	validity := c.ttl - marginOf(c.p.margin, c.ttl)
+	slowestRoundTrip := 2 * spikeFactor * c.k.sim.latency
+	return time.Duration(now-c.from) >= validity && slowestRoundTrip > validity/2
 }
 
 // allowedAtEnd is allowed for a waiting call whose context has ended.

@@ -52,6 +52,9 @@ func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return client, nil
 }
 
+// spikeFactor is how much longer than the usual latency a few messages can take, even without a fault.
+const spikeFactor = 10
+
 // delay returns a random delay for one direction.
 func (l *link) delay() time.Duration {
 	l.mu.Lock()
@@ -59,7 +62,7 @@ func (l *link) delay() time.Duration {
 
 	most := l.s.sim.latency
 	if l.rng.IntN(50) == 0 {
-		most *= 10
+		most *= spikeFactor
 	}
 
 	return upTo(l.rng, most)

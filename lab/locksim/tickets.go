@@ -108,7 +108,7 @@ func (t *ticket) allowedErrors(c *call) (allowed []string) {
 		allowed = append(allowed, "lost")
 	}
 
-	if hadFault {
+	if hadFault || c.mayHaveTimedOutInSpike(now) {
 		allowed = append(allowed, "unavailable")
 	}
 
