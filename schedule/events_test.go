@@ -12,7 +12,7 @@ import (
 func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) { testEvents(t, Semaphore{}) }
 
 func TestFreeSemaphoreChangesNoOutcome(t *testing.T) {
-	testcost.Long(t, "all events again, with a semaphore")
+	testcost.Bulk(t)
 	testEvents(t, oneSlot)
 }
 

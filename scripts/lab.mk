@@ -47,7 +47,7 @@ histories: deps ## every simulation with fresh seeds, about 10 minutes; HISTORIE
 	@echo "replay with: make histories SEED=$(SEED) HISTORIES=$(HISTORIES)"
 	go test -C lab -vet=off -count=1 -timeout 5h -v -run '^TestHistories$$' ./locksim
 	go test -vet=off -count=1 -timeout 5h -v -run '^Test(Simulation(Of.*)?|PassLeavesNothing)$$' ./flush
-	go test -vet=off -count=1 -run '^Test(Fleet|NoLocalTimeTwice|BatchesAgreeWithSingleRequests|ScriptsAgreeInMemory)$$' \
+	go test -vet=off -count=1 -run '^Test(Fleet(WithSemaphore)?|NoLocalTimeTwice|BatchesAgreeWithSingleRequests|ScriptsAgreeInMemory)$$' \
 		./schedule ./schedule/internal/jobstore ./internal/lock/lockproto
 
 fuzz: deps ## every fuzz function of every module for FUZZTIME (10s)

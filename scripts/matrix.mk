@@ -28,6 +28,8 @@ NO_RACE_PATTERN := /internal/(lock/core|flushstate|schedulerules|memredis|test/r
 # but then the detector reports races on data that a sync.Map protects. No other target shares these builds, so
 # they can skip the debug information that the linker would discard.
 RACE := -race -gcflags=all=-dwarf=false -gcflags='modernc.org/...=-dwarf=false -d=checkptr=0'
+# The simulations spend much of their time in the Lua interpreter, which only one goroutine uses at a time.
+RACE += -gcflags='github.com/yuin/gopher-lua/...=-dwarf=false -race=false'
 test-race-%: export CGO_ENABLED := 1
 # By default, the race detector delays the end of each process by a second.
 test-race-%: export GORACE := atexit_sleep_ms=0
@@ -51,7 +53,8 @@ test-plain-drivers:
 	@packages=$$($(call remaining,$(DRIVERS))) && $(call gotest,.) $$packages
 
 # These tests are slow, and their results don't depend on a server's version.
-SIMULATIONS := ^Test(Simulation|Fleet$$|NoLocalTimeTwice|TickRunsOnceIfZoneDatabasesDiffer)
+EVENT_TABLES := StartedTickEndsInOneSuccessOrOneAlert|FreeSemaphoreChangesNoOutcome|SemaphoreEvents|OneOffJobEvents
+SIMULATIONS  := ^Test(Simulation|Fleet(WithSemaphore)?$$|NoLocalTimeTwice|TickRunsOnceIfZoneDatabasesDiffer|$(EVENT_TABLES))
 
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
 # simulations and miniredis use no server, and SQLite stands for all databases.
