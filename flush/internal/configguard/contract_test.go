@@ -39,5 +39,12 @@ func TestContract(t *testing.T) {
 		contract.Text("hash of a moved reason", moved.hash()),
 		contract.Text("hash of joined reasons", joined.hash()),
 		contract.Text("reasonSeparator", reasonSeparator),
+		contract.Text("idErases", idErases),
+		contract.Text("idLoses", idLoses),
+		contract.Text("idUnread", idUnread),
+		contract.Text("idDeletes", idDeletes),
+		contract.Text("idUncounted", idUncounted),
+		contract.Text("sqlAdds", sqlAdds),
+		contract.Text("sqlOther", sqlOther),
 	)
 }

@@ -180,7 +180,7 @@ func (e edit) objectionForReadError(r *route.Route, err error) objection {
 	}
 	field := e.added[0].Field
 	return objection{
-		id:           "unread " + field,
+		id:           fmt.Sprintf(idUnread, field),
 		inconclusive: true,
 		reason: fmt.Sprintf("could not check whether the new field %s would erase values in table %s "+
 			"(will retry): %s", field, r.Table.Name, err),
@@ -193,7 +193,7 @@ func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, scope stri
 	deleted, stored, err := batch.CountDeletes(ctx, rv.job, rv.tables.Rows, r)
 	if err != nil {
 		return objection{
-			id:           "uncounted " + scope,
+			id:           fmt.Sprintf(idUncounted, scope),
 			inconclusive: true,
 			reason: fmt.Sprintf("could not count the rows of table %s that missing: delete would remove "+
 				"(will retry): %s", r.Table.Name, err),
@@ -208,5 +208,5 @@ func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, scope stri
 			"because their entries are not in %s (flush plan shows them); "+
 			"to keep the rows, copy them to Redis with flush load (Engine.Load in Go), or remove missing: delete",
 		deleted, stored, r.Table.Name, r.Mapper.Keys.Text)
-	return objection{id: "deletes " + scope, reason: reason}
+	return objection{id: fmt.Sprintf(idDeletes, scope), reason: reason}
 }

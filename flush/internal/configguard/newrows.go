@@ -24,7 +24,7 @@ func (rv *Reviewer) checkNewRows(
 			continue
 		}
 		all = all.join(objection{
-			id:     "loses " + r.Mapper.Column(f.ColumnIndex).Name + " " + f.Field,
+			id:     fmt.Sprintf(idLoses, r.Mapper.Column(f.ColumnIndex).Name, f.Field),
 			reason: describeLostValues(r, f, e.remedyFor(found)),
 		})
 	}

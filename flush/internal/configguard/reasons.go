@@ -118,6 +118,15 @@ var (
 	}
 )
 
+// The formats of objection.id, which is hashed like explanation.id.
+const (
+	idErases    = "erases %s %s" // column, field
+	idLoses     = "loses %s %s"  // column, field
+	idUnread    = "unread %s"    // field
+	idDeletes   = "deletes %s"   // Meaning.DeleteScope
+	idUncounted = "uncounted %s" // Meaning.DeleteScope
+)
+
 // These messages can't be reworded either.
 const (
 	// Released monitors match this text, to suggest forgetting the other job.

@@ -59,7 +59,7 @@ func (e edit) objectionForErasedColumn(r *route.Route, field, column string) obj
 		"so column %s of table %s would lose its values; %s; "+
 		"to keep them while the field is missing, set absent: keep",
 		r.Mapper.Keys.Text, field, column, r.Table.Name, e.adviseField())
-	return objection{id: "erases " + column + " " + field, reason: reason}
+	return objection{id: fmt.Sprintf(idErases, column, field), reason: reason}
 }
 
 // keepsColumnIfMissing reports whether a column keeps its stored value when its field is missing, as it does with
