@@ -7,6 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
+// longTransactionAge is half the time that a change waits for its parent.
+const longTransactionAge = retry.ParentWait / 2
+
 // openTransactions records when the worker first saw each transaction that is writing to a table. One that stays
 // open may have inserted a parent row that the worker can't see yet.
 type openTransactions map[string]time.Time
@@ -34,13 +37,21 @@ func (s *Session) refreshOpenTransactions(ctx context.Context, search *parentSea
 	hadLongTransaction := search.hasLongTransaction
 	search.hasLongTransaction = open.hasLongRunning()
 	search.mayBeUncommitted = search.hasLongTransaction || hadLongTransaction
+
+	// After a takeover or an outage, these transactions may be of any age, and an old entry would be dropped before
+	// they count as long. Those that are still open at the next attempt therefore do.
+	if search.child.DropsMissingParents && time.Since(search.transactionsListedAt) >= longTransactionAge {
+		for id := range open {
+			open[id] = time.Now().Add(-longTransactionAge)
+		}
+	}
+	search.transactionsListedAt = time.Now()
 }
 
-// hasLongRunning reports whether a transaction has been open for at least half the time that a change waits for
-// its parent.
+// hasLongRunning reports whether a transaction has been open for at least longTransactionAge.
 func (t openTransactions) hasLongRunning() bool {
 	for _, firstSeen := range t {
-		if time.Since(firstSeen) >= retry.ParentWait/2 {
+		if time.Since(firstSeen) >= longTransactionAge {
 			return true
 		}
 	}

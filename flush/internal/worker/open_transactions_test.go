@@ -5,12 +5,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -26,15 +28,22 @@ func (f beforeQuery) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx
 
 func (beforeQuery) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
-// The transaction commits after the worker has missed its row, but before the worker lists the open transactions.
-func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
-	t.Parallel()
-	testcost.Long(t, "the other tests that wait for all attempts")
+// newEnvWithWitness adds the queue "others", whose entries are all orphans. A drop there shows that a wait has ended.
+func newEnvWithWitness(t *testing.T) *flushtest.Env {
+	t.Helper()
 	witness := lateEvents()
 	witness.Keys, witness.Table = "others", "other"
 	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t), lateEvents(), witness)
 	env.CreateChildren("event (post bigint, n bigint")
 	env.Exec("CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
+	return env
+}
+
+// The transaction commits after the worker has missed its row, but before the worker lists the open transactions.
+func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	env := newEnvWithWitness(t)
 	tx := env.HoldLocks("INSERT INTO post (id) VALUES (7)")
 
 	var isCommitDue atomic.Bool
@@ -54,6 +63,28 @@ func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
 	env.Do("RPUSH", "others", `{"post":9,"n":1}`)
 	env.WaitForStatus("the minimum wait has passed", func(s flush.Status) bool { return droppedCount(s) > 0 })
 	isCommitDue.Store(true)
+
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
+	env.AssertRows("SELECT post FROM event", "7")
+}
+
+// A new worker gives an old entry only a few attempts, which end before it has watched any transaction for long.
+func TestNewWorkerKeepsWaitingForUncommittedParent(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	env := newEnvWithWitness(t)
+	tx := env.HoldLocks("INSERT INTO post (id) VALUES (7)")
+	first := env.StartWorker("a", env.Sink, nil)
+	env.Do("RPUSH", "events", `{"post":7,"n":1}`)
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "1")
+	env.Do("RPUSH", "others", `{"post":9,"n":1}`)
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "2")
+	first.Stop()
+	time.Sleep(retry.ParentWait) // the entries age by the Redis clock
+
+	env.StartWorker("b", env.Sink, nil)
+	env.WaitForStatus("the orphan is dropped", func(s flush.Status) bool { return droppedCount(s) > 0 })
+	env.RequireNoError(tx.Commit())
 
 	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
 	env.AssertRows("SELECT post FROM event", "7")
