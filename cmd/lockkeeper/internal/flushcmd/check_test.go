@@ -353,12 +353,17 @@ func TestCheckListsAllMissingGrants(t *testing.T) {
 	for _, server := range []string{"PostgreSQL", "MariaDB", "MySQL"} {
 		for _, tt := range []struct {
 			name, mappings string
+			mayCreate      bool // as every user may before PostgreSQL 15: https://www.postgresql.org/docs/release/15.0/
 			code, grants   int
 		}{
 			{name: "mirror", mappings: fmt.Sprintf(mirror, "log"), code: cli.ExitOK, grants: 1},
 			{name: "take", mappings: queue, code: cli.ExitOK, grants: 3},
 			{name: "created table", mappings: queue + ", " + fmt.Sprintf(mirror, "Order"), code: cli.ExitFailed, grants: 4},
+			{name: "user may create tables", mappings: fmt.Sprintf(mirror, "Order"), mayCreate: true, code: cli.ExitFailed, grants: 2},
 		} {
+			if tt.mayCreate && server != "PostgreSQL" {
+				continue
+			}
 			t.Run(server+"/"+tt.name, func(t *testing.T) {
 				database := storetest.NewDatabase(t, server)
 				admin := database.Open(t)
@@ -370,6 +375,9 @@ func TestCheckListsAllMissingGrants(t *testing.T) {
 				storetest.Exec(t, admin, "CREATE USER "+quoted+password)
 				storetest.Exec(t, admin, "CREATE TABLE log (id bigint DEFAULT 0 PRIMARY KEY, line text)")
 				storetest.Exec(t, admin, "GRANT ALL ON log TO "+quoted)
+				if tt.mayCreate {
+					storetest.Exec(t, admin, "GRANT CREATE ON SCHEMA public TO "+quoted)
+				}
 				asUser, err := url.Parse(database.URL)
 				require.NoError(t, err)
 				asUser.User = url.UserPassword(user, "pw")
