@@ -35,6 +35,14 @@ type Config struct {
 	// delay after a crash.
 	RunTTL time.Duration
 
+	// Spread shares the ticks of recurring guarded jobs between hosts. While it has peers, each scheduler waits for a
+	// random part of Spread before it competes for a tick, so Spread should be well above the hosts' differences in
+	// clock and latency. It is capped at a tenth of the time to the next tick or to the catch-up deadline.
+	//
+	// Use the same value on all hosts. With zero, the host with the earliest clock gets nearly every tick. Leader jobs,
+	// one-off jobs and triggered runs are unaffected.
+	Spread time.Duration
+
 	// Now returns the wall clock time, which determines when ticks are due. If nil, time.Now is used.
 	Now func() time.Time
 
@@ -81,6 +89,10 @@ func (c *Config) check() error {
 
 	if c.RunTTL < 0 {
 		errs = append(errs, fmt.Errorf("schedule: run TTL %s: must not be negative", c.RunTTL))
+	}
+
+	if c.Spread < 0 {
+		errs = append(errs, fmt.Errorf("schedule: spread %s: must not be negative", c.Spread))
 	}
 
 	if c.Runs < 1 || c.Runs > MaxRuns {

@@ -152,6 +152,9 @@ func (f *fleet) start(slot int) {
 	p := newProcess(f.t, f.server, fmt.Sprint("process ", f.created), skew)
 	require.NoError(f.t, p.scheduler.Reload(f.jobsOf(p)...))
 	p.scheduler.store = jobstore.New(p.locks, testSchedule, MaxRuns)
+	if f.created%3 > 0 { // a mix, as during a rollout
+		p.scheduler.cfg.Spread = fleetMaxSkew
+	}
 
 	addLatency := func(ctx context.Context, script string) error {
 		if err := p.blockIfDead(ctx, script); err != nil {
