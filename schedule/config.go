@@ -43,6 +43,11 @@ type Config struct {
 	// one-off jobs and triggered runs are unaffected.
 	Spread time.Duration
 
+	// FinishRuns declares that the jobs finish their work during a shutdown, as commands do with --finish. A run that
+	// is being claimed when the shutdown begins then still starts, instead of being reported as stopped or lost. Its
+	// context is already canceled, so Job.Run must detach it. The shutdown waits up to 5 seconds for such a claim.
+	FinishRuns bool
+
 	// Now returns the wall clock time, which determines when ticks are due. If nil, time.Now is used.
 	Now func() time.Time
 

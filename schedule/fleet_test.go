@@ -16,7 +16,7 @@ import (
 )
 
 // Despite random faults, each guarded tick starts at most once and no takeover loses a tick. A leader's tick completes
-// only once, unless its process can't record the result.
+// only once, unless its process can't record the result. If runs may finish, a shutdown loses no guarded tick.
 func TestFleet(t *testing.T) {
 	ticks := 600
 	if testing.Short() {
@@ -47,12 +47,13 @@ const (
 // A fleet runs jobs on five processes with skewed clocks and a slow network. It keeps
 // stopping, killing, partitioning and replacing them at random.
 type fleet struct {
-	t       *testing.T
-	server  *fakeServer
-	jobsOf  func(*process) []Job
-	slots   [5]*process // nil until a process is replaced
-	exiting sync.WaitGroup
-	created int // processes so far
+	t        *testing.T
+	server   *fakeServer
+	jobsOf   func(*process) []Job
+	slots    [5]*process // nil until a process is replaced
+	exiting  sync.WaitGroup
+	restarts chan *process
+	created  map[string]*process // all processes so far, by name
 
 	mu           sync.Mutex
 	rng          *rand.Rand
@@ -68,6 +69,8 @@ func newFleet(t *testing.T, server *fakeServer) *fleet {
 		t:            t,
 		rng:          rand.New(rand.NewPCG(6+testcost.Seeds(t, 1)[0], 5)),
 		server:       server,
+		created:      make(map[string]*process),
+		restarts:     make(chan *process),
 		active:       make(map[string]*process),
 		starts:       make(map[int64]int),
 		effects:      make(map[int64][]effect),
@@ -122,6 +125,11 @@ func (f *fleet) work(ctx context.Context, p *process, tick Tick) error {
 	}
 	f.mu.Unlock()
 
+	if p.scheduler.cfg.FinishRuns {
+		var unbind context.CancelFunc
+		ctx, unbind = tick.Lease.Bind(context.WithoutCancel(ctx))
+		defer unbind()
+	}
 	err := sleep(ctx, duration)
 
 	f.mu.Lock()
@@ -148,17 +156,22 @@ func fleetJobs(run func(context.Context, Tick) error) []Job {
 
 func (f *fleet) start(slot int) {
 	skew := f.randomDuration(2*fleetMaxSkew) - fleetMaxSkew
-	f.created++
-	p := newProcess(f.t, f.server, fmt.Sprint("process ", f.created), skew)
+	p := newProcess(f.t, f.server, fmt.Sprint("process ", len(f.created)+1), skew)
+	f.created[p.name] = p
 	require.NoError(f.t, p.scheduler.Reload(f.jobsOf(p)...))
 	p.scheduler.store = jobstore.New(p.locks, testSchedule, MaxRuns)
-	if f.created%3 > 0 { // a mix, as during a rollout
+	p.scheduler.cfg.FinishRuns = len(f.created)%2 == 0 // the settings are mixed, as during a rollout
+	if len(f.created)%3 > 0 {
 		p.scheduler.cfg.Spread = fleetMaxSkew
 	}
 
 	addLatency := func(ctx context.Context, script string) error {
 		if err := p.blockIfDead(ctx, script); err != nil {
 			return err
+		}
+
+		if script == "claim" {
+			f.maybeStopDuringClaim(p)
 		}
 
 		f.mu.Lock()
@@ -178,6 +191,33 @@ func (f *fleet) start(slot int) {
 	}
 	p.conn.before, p.conn.after = addLatency, addLatency
 	f.slots[slot] = p.start()
+}
+
+// maybeStopDuringClaim sometimes begins a shutdown in a window that is too short for injectFault to hit.
+func (f *fleet) maybeStopDuringClaim(p *process) {
+	if !p.scheduler.cfg.FinishRuns || f.randomInt(10) > 0 {
+		return
+	}
+
+	select {
+	case f.restarts <- p:
+	default:
+	}
+}
+
+// restartOnRequest replaces the processes that arrive on f.restarts, for the given time.
+func (f *fleet) restartOnRequest(duration time.Duration) {
+	for timeout := time.After(duration); ; {
+		select {
+		case <-timeout:
+			return
+		case p := <-f.restarts:
+			if slot := slices.Index(f.slots[:], p); slot >= 0 {
+				f.exiting.Go(p.stop)
+				f.start(slot)
+			}
+		}
+	}
 }
 
 // injectFault partitions, stops or kills a random process, unless it is the last one.
@@ -217,7 +257,7 @@ func (f *fleet) run(duration time.Duration) {
 	}
 
 	for time.Since(clockStart) < duration+10*time.Second {
-		time.Sleep(f.randomDuration(fleetMaxFaultInterval))
+		f.restartOnRequest(f.randomDuration(fleetMaxFaultInterval))
 		if slot := f.randomInt(len(f.slots)); f.slots[slot] == nil {
 			f.start(slot)
 		}
@@ -233,13 +273,16 @@ func (f *fleet) run(duration time.Duration) {
 	f.exiting.Wait()
 }
 
-// countHistory counts a job's history entries by tick.
-func (f *fleet) countHistory(job string) (finished, interrupted map[int64]int) {
+func (f *fleet) history(job string) []Run {
 	reader := newProcess(f.t, f.server, "reader", noSkew, fleetJobs(doNothing)...)
 	defer reader.closeClient()
 	runs, err := reader.scheduler.History(f.t.Context(), job, 10_000)
 	require.NoError(f.t, err)
+	return runs
+}
 
+// countByTick counts a job's history entries by tick.
+func countByTick(runs []Run) (finished, interrupted map[int64]int) {
 	finished, interrupted = make(map[int64]int), make(map[int64]int)
 	for _, run := range runs {
 		if run.Outcome == Lost || run.Outcome == Stopped {
@@ -253,8 +296,17 @@ func (f *fleet) countHistory(job string) (finished, interrupted map[int64]int) {
 
 // check compares the starts, effects and history of each tick.
 func (f *fleet) check(ticks int) {
-	guardedFinished, guardedInterrupted := f.countHistory("guarded")
-	finished, interrupted := f.countHistory("leader")
+	guardedRuns := f.history("guarded")
+	for _, run := range guardedRuns {
+		p := f.created[run.Who]
+		mustFinish := p.scheduler.cfg.FinishRuns && !p.dead.Load() && f.partitionEnd[p].Before(run.Started)
+		if mustFinish && run.Outcome != OK {
+			f.reportf("guarded tick at %s: got the outcome %s on %s, want ok", run.Scheduled, run.Outcome, p.name)
+		}
+	}
+
+	guardedFinished, guardedInterrupted := countByTick(guardedRuns)
+	finished, interrupted := countByTick(f.history("leader"))
 	wasHealthy := func(e effect) bool { return !e.wasPartitioned && !e.by.dead.Load() }
 
 	var repeatedAfterCrash, repeatedAfterPartition, superseded int
@@ -288,5 +340,5 @@ func (f *fleet) check(ticks int) {
 	assert.LessOrEqual(f.t, superseded, 1+ticks/500)
 	assert.GreaterOrEqual(f.t, len(interrupted), ticks/100, "the faults must interrupt some runs")
 	f.t.Logf("%d processes; leader ticks: %d interrupted, %d repeated after a crash, %d after a partition, %d superseded",
-		f.created, len(interrupted), repeatedAfterCrash, repeatedAfterPartition, superseded)
+		len(f.created), len(interrupted), repeatedAfterCrash, repeatedAfterPartition, superseded)
 }

@@ -18,9 +18,6 @@ import (
 // first, because holding its lock would cost renewals and polls for every waiting job. It then only tries the locks, and
 // releases the slot before it waits for one.
 
-// startGrace is how long the requests that start a run can continue after a shutdown has begun.
-const startGrace = 5 * time.Second
-
 // errSlotLost makes a leader resign. Fencing tokens identify attempts, so it can't rerun the tick in the same term.
 var errSlotLost = errors.New("schedule: the run has lost its semaphore slot")
 
@@ -142,28 +139,6 @@ func (r *runner) bindSlot(leaseCtx context.Context, following time.Time) (_ cont
 	stopLengthening := r.lengthenTTL(ctx, r.slot, following)
 	return ctx, func() {
 		stopLengthening()
-		cancel()
-	}
-}
-
-// withStartGrace returns the context for the requests that start a run. If the job has a semaphore, it outlasts ctx by
-// startGrace, unless a lock is lost. In a rolling restart, one scheduler frees its slots just as the next is told to
-// stop, and a run that is claimed but never starts would be lost.
-func (j *Job) withStartGrace(ctx context.Context) (context.Context, context.CancelFunc) {
-	if !j.hasSemaphore() || errors.Is(context.Cause(ctx), lockkeeper.ErrLost) {
-		return ctx, func() {}
-	}
-
-	startCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		if !errors.Is(context.Cause(ctx), lockkeeper.ErrLost) {
-			_ = sleep(startCtx, startGrace) // returns early once the requests are complete
-		}
-
-		cancel()
-	})
-	return startCtx, func() {
-		stop()
 		cancel()
 	}
 }

@@ -147,25 +147,14 @@ func TestShutdownLosesNoRunWhoseSlotHasArrived(t *testing.T) {
 				runs.Add(1)
 				return nil
 			}
-			runBriefly := func() {
-				p := startProcess(t, server, "other", noSkew, job)
-				time.Sleep(time.Second)
-				p.stop()
-			}
-			runBriefly()
+			runBriefly(t, server, job)
 			edit(&job)
 
 			for request := int64(1); request <= maxRequests; request++ {
 				sleepUntil(time.Duration(request) * 10 * time.Second)
 				release := holdSemaphore(t, server)
-				var countdown atomic.Int64
 				p := newProcess(t, server, "stopping", noSkew, job)
-				p.conn.after = func(ctx context.Context, _ string) error {
-					if countdown.Add(-1) == 0 {
-						p.cancel()
-					}
-					return sleep(ctx, time.Millisecond)
-				}
+				countdown := p.stopAfterCountdown()
 				p.start()
 				time.Sleep(time.Second)
 
@@ -173,7 +162,7 @@ func TestShutdownLosesNoRunWhoseSlotHasArrived(t *testing.T) {
 				release()
 				time.Sleep(time.Second)
 				p.stop()
-				runBriefly()
+				runBriefly(t, server, job)
 
 				require.Equal(t, runs.Load(), request, "each tick must run once")
 			}
