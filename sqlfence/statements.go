@@ -174,9 +174,9 @@ const (
 	//	idle_transaction_timeout = 5
 	//	max_statement_time = 60
 	//
-	// With REPEATABLE READ and innodb_snapshot_isolation (enabled since MariaDB 11.6), a transaction that
-	// read data before a newer claim fails with error 1020 instead of ErrFenced. Nothing is written in
-	// either case.
+	// With REPEATABLE READ and innodb_snapshot_isolation (enabled since MariaDB 11.6), a write fails with
+	// error 1020 if it locks a row that has changed since its snapshot. Nothing is written, and you can
+	// retry it. If the check finds that the change was a newer claim, the error is ErrFenced instead.
 	//
 	// In a Galera cluster, where every node accepts writes, a holder must avoid stale reads by reading and
 	// writing on one node or setting wsrep_sync_wait = 7. If another node has a newer claim, a write may
