@@ -129,6 +129,10 @@ func (d Database) reasonOfNetwork(err error) string {
 		return "interrupted"
 	case errors.As(err, &unknown):
 		return "the hostname can't be resolved: check its spelling"
+	case rejectsTemporaryCertificate(err):
+		return "the server's certificate is not trusted, because MariaDB generates a new one at every start: " +
+			"set ssl_cert and ssl_key on the server, or replace the URL's TLS options with ssl-mode=REQUIRED " +
+			"to encrypt without verification"
 	case errors.As(err, new(x509.HostnameError)):
 		return "the server's certificate is not trusted, because it was issued for another hostname: connect to that hostname, or verify only the CA with " + d.tlsWords().verifyCA
 	case errors.As(err, new(x509.CertificateInvalidError)):
@@ -159,6 +163,25 @@ func (d Database) reasonOfNetwork(err error) string {
 	}
 
 	return "the connection failed: check that the host and port belong to a " + d.kind.String() + " server"
+}
+
+// rejectsTemporaryCertificate reports whether err is about the self-signed certificate that MariaDB 11.4 and later
+// generate if none is configured. It names no host and exists only in memory, so there is no CA file to verify it with.
+func rejectsTemporaryCertificate(err error) bool {
+	var (
+		certificate *x509.Certificate
+		wrongHost   x509.HostnameError
+		unknownCA   x509.UnknownAuthorityError
+	)
+	switch {
+	case errors.As(err, &wrongHost):
+		certificate = wrongHost.Certificate
+	case errors.As(err, &unknownCA):
+		certificate = unknownCA.Cert
+	}
+
+	const name = "CN=MariaDB Server"
+	return certificate != nil && certificate.Subject.String() == name && certificate.Issuer.String() == name
 }
 
 // triedOnlyTLS reports whether pgx failed to connect with settings that allow no unencrypted connection.

@@ -261,13 +261,13 @@ func TestOpenExplainsServerErrors(t *testing.T) {
 			})
 		}
 
-		t.Run("no TLS", func(t *testing.T) {
+		t.Run("no TLS configured", func(t *testing.T) {
 			option := "sslmode=require"
 			if database.IsMySQL() {
 				option = "tls=true"
 			}
 			want := "enable TLS on the server, or disable it in the URL"
-			if kind == "MySQL" { // it generates a self-signed certificate
+			if kind == "MySQL" || kind == "MariaDB" && hasTLS(t, database) { // they generate a certificate
 				want = "certificate is not trusted"
 			}
 			check(t, editURL(t, database.URL, setQuery(option)), want, "")
@@ -283,6 +283,29 @@ func TestOpenExplainsServerErrors(t *testing.T) {
 			})
 		}
 	})
+}
+
+// hasTLS reports whether a MariaDB server accepts TLS.
+func hasTLS(t *testing.T, database storetest.Database) bool {
+	t.Helper()
+	return storetest.QueryValue[string](t, database.Open(t), "SELECT @@have_ssl") == "YES"
+}
+
+// https://mariadb.com/docs/server/security/encryption/data-in-transit-encryption/zero-configuration-ssl
+func TestAdviceForTemporaryCertificateWorks(t *testing.T) {
+	database := storetest.NewDatabase(t, "MariaDB")
+	if !hasTLS(t, database) {
+		t.Skip("MariaDB generates no certificate before 11.4")
+	}
+	const advice = "ssl-mode=REQUIRED"
+
+	for _, option := range []string{"tls=true", "ssl-mode=VERIFY_IDENTITY", "ssl-mode=VERIFY_CA"} {
+		assertOpenFails(t, editURL(t, database.URL, setQuery(option)), "replace the URL's TLS options with "+advice)
+	}
+
+	const transport = "SELECT IF(variable_value = '', 'plain', 'TLS') FROM information_schema.session_status " +
+		"WHERE variable_name = 'SSL_CIPHER'"
+	assertQuery(t, editURL(t, database.URL, setQuery(advice)), transport, "TLS")
 }
 
 func TestTLSOptionsControlEncryption(t *testing.T) {
