@@ -126,6 +126,7 @@ func newMembers(library string, nodes int, ports *reservations) ([]Option, error
 				"--wsrep-cluster-name="+name, "--wsrep-cluster-address=gcomm://"+strings.Join(addresses, ","),
 				"--wsrep-node-address=127.0.0.1", "--wsrep-sst-method=skip",
 				"--wsrep-provider-options=gmcast.listen_addr=tcp://"+addresses[i]+";gcache.size=16M;pc.wait_prim_timeout=PT60S",
+				"--loose-plugin-wsrep-provider=OFF", // MariaDB 11's plugin makes wsrep_provider_options read-only
 				"--binlog-format=ROW", "--innodb-autoinc-lock-mode=2")
 		}
 	}
