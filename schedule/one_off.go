@@ -14,6 +14,9 @@ const (
 
 	// dormantPollInterval replaces pollInterval for a dormant job. Monitoring hides a job after a minute without a poll.
 	dormantPollInterval = 40 * time.Second
+
+	// maxYear is the last year that RFC 3339, and therefore the JSON status, can represent.
+	maxYear = 9999
 )
 
 // errDormant ends the term of a leader whose job is dormant.
@@ -60,7 +63,7 @@ func (o oneOff) String() string { return "at " + o.time().Format(time.RFC3339Nan
 
 func (o oneOff) check(j *Job) error {
 	switch {
-	case o.unixMilli <= 0 || o.time().Year() > 9999:
+	case o.unixMilli <= 0 || o.time().Year() > maxYear:
 		return fmt.Errorf("%s: must be after the Unix epoch, and before the year 10000", o)
 	case j.Jitter > 0:
 		return errors.New("a one-off job can't have jitter")
@@ -112,6 +115,10 @@ func (j *Job) isDormant(run plannedRun, st jobstore.State, now time.Time) bool {
 // describe sets the fields that are specific to a one-off job, in a status that is otherwise complete.
 func (o oneOff) describe(s *JobStatus, st jobstore.State) {
 	s.At = o.time().In(o.zone)
+	if s.At.Year() > maxYear {
+		s.At = o.time()
+	}
+
 	if st.DoneUntil == 0 || s.Current() != nil {
 		return
 	}

@@ -3,12 +3,14 @@ package schedule
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestOneOffJobEvents(t *testing.T) {
@@ -111,6 +113,29 @@ func TestFinishedOneOffJobIsRarelyPolled(t *testing.T) {
 
 		assert.Equal(t, polls.Load(), 10)
 	})
+}
+
+func TestOneOffJobWithPlaceholderDate(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	require.NoError(t, err)
+	never := time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC).In(berlin) // locally, that is the year 10000
+
+	for name, job := range map[string]Job{"no deadline": {}, "catch-up deadline": {CatchUpWithin: time.Hour}} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+			job.Leader = isLeader
+			s := newScenario(t, server, job)
+			s.job.When = At(never)
+			defer s.close()
+
+			s.play(steps{0: restart(noEdit), 5: triggerJob, 30: assertTrace("run ok")})
+
+			for reader, status := range s.statuses() {
+				_, err := json.Marshal(status)
+				assert.NoError(t, err, reader)
+				assert.True(t, status.At.Equal(never), reader)
+			}
+		})
+	}
 }
 
 // A wrappedWhen hides the type of a When, which makes it a custom one.
