@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -65,8 +66,8 @@ func (r *runner) needsSlot() bool {
 }
 
 // awaitSlot waits for a slot, and stores it in r.slot. It returns nil without one if the runner is woken, and isWanted
-// rejects the job's state. The runner keeps its queue position when a later tick supersedes run, because a frequent job
-// would otherwise starve.
+// rejects the job's state or a reload has resized the semaphore. The runner keeps its queue position when a later tick
+// supersedes run, because a frequent job would otherwise starve.
 func (r *runner) awaitSlot(ctx context.Context, run plannedRun, isWanted func(jobstore.State) bool) error {
 	r.releaseSlot(ctx) // it may have a lost one
 	defer r.awaited.Store(nil)
@@ -74,7 +75,8 @@ func (r *runner) awaitSlot(ctx context.Context, run plannedRun, isWanted func(jo
 	waitCtx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 
-	semaphore := r.locks.Semaphore(r.Semaphore.Name, r.Semaphore.Slots, lockkeeper.WithLabel(r.cfg.Label))
+	size := r.semaphoreSize()
+	semaphore := r.locks.Semaphore(r.Semaphore.Name, size, lockkeeper.WithLabel(r.slotLabel()))
 	began := r.cfg.Now()
 	var slot *lockkeeper.Lease
 	done := make(chan error)
@@ -106,10 +108,37 @@ func (r *runner) awaitSlot(ctx context.Context, run plannedRun, isWanted func(jo
 		}
 
 		run = r.Job.next(st, r.cfg.Now())
-		if !isWanted(st) {
+		if !isWanted(st) || r.semaphoreSize() != size {
 			giveUp()
 		}
 	}
+}
+
+// semaphoreSize returns the number of slots as of the last reload. A retry otherwise keeps its old definition, but a
+// larger size would exceed the new limit, and a smaller one would block every job behind it in the wait queue.
+func (r *runner) semaphoreSize() int {
+	if !r.isRetired() {
+		return r.Semaphore.Slots
+	}
+
+	for _, current := range r.set.Load().runners {
+		if current.Semaphore.Name == r.Semaphore.Name {
+			return current.Semaphore.Slots
+		}
+	}
+
+	return r.Semaphore.Slots
+}
+
+// slotLabel names the job as well as the scheduler, which can hold several slots. The job's full name always fits.
+func (r *runner) slotLabel() string {
+	job := ":" + r.cfg.Name + "/" + r.Name
+	scheduler := r.cfg.Label
+	if room := core.MaxLabelBytes - len(job); len(scheduler) > room {
+		scheduler = strings.ToValidUTF8(scheduler[:room], "")
+	}
+
+	return scheduler + job
 }
 
 // isDue reports whether a job in this state has a run to start.

@@ -205,6 +205,49 @@ func TestFrequentJobKeepsItsQueuePosition(t *testing.T) {
 	})
 }
 
+func TestRetryUsesReloadedSemaphoreSize(t *testing.T) {
+	for name, tt := range map[string]struct {
+		before, after, reloadAt int
+		want                    string
+	}{
+		"raised during the retry delay":  {before: 1, after: 2, reloadAt: 66, want: "run run"},
+		"raised during the wait":         {before: 1, after: 2, reloadAt: 75, want: "run run"},
+		"lowered during the retry delay": {before: 2, after: 1, reloadAt: 66, want: "run"},
+	} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+			semaphore := Semaphore{Name: "exports", Slots: tt.before}
+			s := newScenario(t, server, Job{Leader: isLeader, Retries: 1, RetryPause: 10 * time.Second, Semaphore: semaphore})
+			defer s.close()
+			s.play(steps{0: startOne, 1: breakFirst, 65: repairAll})
+			_, err := s.live[0].locks.Semaphore(semaphore.Name, 2).Try(t.Context())
+			require.NoError(t, err)
+
+			s.play(steps{tt.reloadAt: reload(func(j *Job) { j.Semaphore.Slots = tt.after }), 80: keepRunning})
+
+			assert.Equal(t, s.String(), tt.want)
+		})
+	}
+}
+
+func TestSlotNamesItsJob(t *testing.T) {
+	for name, tt := range map[string]struct{ label, want string }{
+		"short label":   {label: "web:1", want: "web:1:nightly/report"},
+		"longest label": {label: strings.Repeat("é", 128), want: strings.Repeat("é", 120) + ":nightly/report"},
+	} {
+		runCase(t, name, func(t *testing.T, server *fakeServer, runs *runLog) {
+			job := runs.track("a", Job{Name: "report", When: Every(time.Second), Semaphore: oneSlot}, time.Hour)
+			p := startProcess(t, server, tt.label, noSkew, job)
+			defer p.stop()
+			sleepUntil(2 * time.Second)
+
+			lock, err := p.locks.Inspect(t.Context(), oneSlot.Name)
+
+			require.NoError(t, err)
+			assert.Equal(t, lock.Holder.Label, tt.want)
+		})
+	}
+}
+
 func TestStuckJobFreesItsSlot(t *testing.T) {
 	for name, job := range map[string]Job{
 		"hung run":      {MaxHold: time.Second, Run: func(context.Context, Tick) error { return sleep(context.Background(), time.Minute) }},
