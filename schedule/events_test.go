@@ -38,10 +38,6 @@ func testEvents(t *testing.T, semaphore Semaphore) {
 		steps      steps
 		want       string
 		wantLeader string // if the trace of a leader job differs
-
-		// A scheduler remembers only its last outcome, so the case needs two hosts to run consecutive runs. With a
-		// semaphore, the first host runs both.
-		needsTwoHosts bool
 	}{
 		// Host failures.
 		{name: "crash during a run", steps: steps{65: killBusy, 92: assertTraceByKind("run ALERT", "run run")},
@@ -92,8 +88,14 @@ func testEvents(t *testing.T, semaphore Semaphore) {
 		{name: "Redis crashes with the host", steps: steps{50: saveSnapshot, 66: killBusy, 67: loadSnapshot},
 			want: alerted, wantLeader: repeated},
 		{name: "data loss right after a run", steps: steps{80: flushRedis}, want: succeeded},
-		{name: "snapshot has a trigger that has run", needsTwoHosts: true,
+		{name: "snapshot has a trigger that has run",
 			steps: steps{65: triggerJob, 70: saveSnapshot, 110: loadSnapshot}, want: "run ok | " + succeeded},
+		{name: "snapshot has a run that two triggers followed",
+			steps: steps{1: setRunSeconds(5), 62: saveSnapshot, 70: triggerJob, 80: triggerJob, 95: loadSnapshot},
+			want:  succeeded + " | " + succeeded},
+		{name: "snapshot has the first of three triggered runs",
+			steps: steps{1: setRunSeconds(5), 5: triggerJob, 7: saveSnapshot, 15: triggerJob, 25: triggerJob, 35: loadSnapshot},
+			want:  "run ok | run ok | run ok | " + succeeded},
 		{name: "snapshot lacks a pause",
 			steps: steps{20: saveSnapshot, 31: pauseJob, 32: loadSnapshot, 100: resumeJob}, want: "run ok"},
 		{name: "snapshot has an ended pause",
@@ -195,10 +197,6 @@ func testEvents(t *testing.T, semaphore Semaphore) {
 		{name: "all hosts crash and restart with an edited job", steps: steps{58: killAll, 70: restart(editCommand)},
 			want: "run ok2 | run ok2"},
 	} {
-		if tt.needsTwoHosts && semaphore != (Semaphore{}) {
-			continue
-		}
-
 		runCaseForEachKind(t, tt.name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
 			tt.job.Leader = isLeader
 			tt.job.Semaphore = semaphore

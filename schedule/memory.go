@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
@@ -16,9 +17,21 @@ type memory struct {
 	reported    jobstore.Attempt // the last attempt that was reported as lost
 	lastClaimed int64            // see jobstore.State
 	lastMissed  int64            // see jobstore.State
-	completed   jobstore.Finish  // the last final outcome seen in Redis
 	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run
+
+	// completed has the final outcomes seen in Redis, from the latest tick on. A triggered run doesn't advance the
+	// job's ticks, so nothing else shows that a snapshot predates it.
+	completed []completedRun
 }
+
+// A completedRun is the final attempt of a run.
+type completedRun struct {
+	jobstore.Attempt
+	outcome string // empty if an older release recorded it
+}
+
+// maxCompleted limits memory.completed for a job that is triggered often.
+const maxCompleted = 100
 
 // learn records a state read from Redis.
 func (m *memory) learn(st jobstore.State) {
@@ -46,13 +59,35 @@ func (m *memory) learn(st jobstore.State) {
 	}
 
 	if !isUnfinished && last.Kind != "" && (last.Kind == jobstore.Trigger || last.Number <= st.DoneUntil) {
-		m.completed = jobstore.Finish{Attempt: last, Outcome: st.Outcome, IsDone: true}
+		m.addCompleted(completedRun{Attempt: last, outcome: st.Outcome})
 	}
 
 	m.lastClaimed = max(m.lastClaimed, st.LastClaimed)
 	if last.Kind == jobstore.Trigger {
 		m.known.ClaimedTrigger = last.Number
 	}
+}
+
+// addCompleted remembers a run's outcome. The caller must hold m.mu.
+func (m *memory) addCompleted(run completedRun) {
+	if i := m.findCompleted(run.RunName); i >= 0 {
+		m.completed[i] = run
+		return
+	}
+
+	switch {
+	case run.Kind == jobstore.Tick && run.Number >= m.lastClaimed: // restoring this tick discards any earlier run
+		m.completed = nil
+	case len(m.completed) == maxCompleted:
+		m.completed = slices.Delete(m.completed, 0, 1)
+	}
+
+	m.completed = append(m.completed, run)
+}
+
+// findCompleted returns the index of a run in m.completed, or -1. The caller must hold m.mu.
+func (m *memory) findCompleted(name jobstore.RunName) int {
+	return slices.IndexFunc(m.completed, func(run completedRun) bool { return run.RunName == name })
 }
 
 // learnTick records that all ticks up to last are done. It ignores a zonedTick that belongs to another tick.
@@ -127,12 +162,13 @@ func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing b
 	defer m.mu.Unlock()
 
 	last, isUnfinished := st.Unfinished()
+	i := m.findCompleted(last.RunName)
+	hasCompleted := i >= 0 && last.Fence <= m.completed[i].Fence // a later attempt is a rerun, which may be in progress
 	switch {
 	case isUnfinished && last == m.ownEnd.Attempt:
 		return m.ownEnd, st.Running != nil || m.ownEnd.IsDone
-	case isUnfinished && last.RunName == m.completed.RunName && m.completed.Outcome != "":
-		end = m.completed
-		end.Attempt = last
+	case isUnfinished && hasCompleted && m.completed[i].outcome != "":
+		end = jobstore.Finish{Attempt: last, Outcome: m.completed[i].outcome, IsDone: true}
 		if Outcome(end.Outcome) != OK {
 			end.Error = "Redis has lost the reason; it is in the log of the process"
 		}
@@ -156,5 +192,5 @@ func (m *memory) isSettled(a jobstore.Attempt) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	return m.completed.RunName == a.RunName || m.reported == a
+	return m.findCompleted(a.RunName) >= 0 || m.reported == a
 }
