@@ -32,8 +32,7 @@ type Scheduler struct {
 
 	observes bool // an observer, which has only the job names
 
-	refreshed   int         // where refresh continues
-	isListening atomic.Bool // subscribed to operator requests
+	refreshed int // where refresh continues
 }
 
 // New returns a Scheduler for the given jobs, without contacting Redis. It validates cfg and the jobs, and

@@ -19,6 +19,7 @@ type shared struct {
 	id           string        // identifies this scheduler in the roster
 	heartbeatNow chan struct{} // requests an immediate heartbeat and refresh
 	changed      chan struct{} // requests a sync of the jobs with isStale set
+	isListening  atomic.Bool   // subscribed to operator requests
 
 	set        atomic.Pointer[jobSet]          // from New, or the last Reload
 	roster     atomic.Pointer[jobstore.Roster] // the last roster read

@@ -113,7 +113,7 @@ func TestUnableHostYieldsToTriggerIfPeerCanRunIt(t *testing.T) {
 		hasPeer bool
 		want    string
 	}{
-		"healthy peer": {hasPeer: true, want: "a 1m0s@1m0s, a 1m0s@2m0s, b !2m0s@2m1s"},
+		"healthy peer": {hasPeer: true, want: "a 1m0s@1m0s, a 1m0s@2m0s, b !2m0s@2m3s"},
 		"no peer":      {want: "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@7m1s, a !2m0s@7m2s"},
 	} {
 		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
@@ -130,6 +130,49 @@ func TestUnableHostYieldsToTriggerIfPeerCanRunIt(t *testing.T) {
 			sleepUntil(8 * time.Minute)
 
 			runs.assertNew(t, tt.want)
+		})
+	}
+}
+
+func TestTriggerKeepsRetriesThatNoPeerCanReplace(t *testing.T) {
+	const removed, restored = 65 * time.Second, 100 * time.Second // the program; the first attempt fails at 70s
+	for name, tt := range map[string]struct {
+		triggerAt                  time.Duration
+		isPeerHealthy, isWithdrawn bool
+	}{
+		"trigger during the retry delay":        {triggerAt: 81 * time.Second},
+		"trigger before the program is removed": {triggerAt: 63 * time.Second},
+		"trigger is withdrawn":                  {triggerAt: 81 * time.Second, isPeerHealthy: true, isWithdrawn: true},
+	} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+			report := Job{Name: "report", When: Cron("1 0 * * *", time.UTC), Leader: isLeader, Retries: 3, RetryPause: 40 * time.Second}
+			report.Run = func(ctx context.Context, tick Tick) error {
+				if tick.Attempt > 1 {
+					return nil
+				}
+				return sleep(ctx, 10*time.Second)
+			}
+			endedCalls := recordEnded(&report)
+			a := startProcess(t, server, "a", noSkew, withoutProgram(removed, restored, report))
+			defer a.stop()
+			sleepUntil(61 * time.Second)
+			if !tt.isPeerHealthy {
+				report = withoutProgram(removed, restored, report)
+			}
+			b := newProcess(t, server, "b", noSkew, report)
+			b.conn.before = func(ctx context.Context, _ string) error { return sleep(ctx, 100*time.Millisecond) }
+			defer b.start().stop()
+
+			sleepUntil(tt.triggerAt)
+			requireTrigger(t, a.scheduler, "report")
+			if tt.isWithdrawn {
+				time.Sleep(time.Second)
+				server.do(t, "HDEL", reportStateKey, "trigger")
+			}
+			sleepUntil(150 * time.Second)
+
+			assertMatches(t, endedCalls(), "^ok after 3")
+			assert.Equal(t, len(b.scheduler.unable()), 0, "the peer must report its recovery")
 		})
 	}
 }
