@@ -120,6 +120,13 @@ func (s *Scheduler) skipAbsentTicks(ctx context.Context, set *jobSet) error {
 
 		// Log first: if the reply is lost, the next attempt finds nothing to skip.
 		r.logSkipped(slog.LevelWarn, r.When, r.handledUntil(found.State), deployed.until, absentReason)
+		if r.isOneOff() && found.Paused == nil && found.When == r.When.String() { // a missed tick raises its alert
+			absence := gap{after: r.handledUntil(found.State), until: deployed.until}
+			if err := r.skipMissed(ctx, absence, found.State); err != nil {
+				return err
+			}
+		}
+
 		return s.store.SkipTicks(ctx, r.Name, deployed.until)
 	})
 }

@@ -34,6 +34,8 @@ type oneOff struct {
 // A scheduler must load the job before t. Otherwise, the job may already have run under another name, or before Redis
 // lost its data, so the tick is skipped. The log and JobStatus.Missed report that, but Job.Ended is not called.
 //
+// If a job that was loaded in time misses its tick, other than through a pause, one scheduler calls Job.Ended.
+//
 // Monitoring shows the time in t's location, if that is from the time zone database.
 func At(t time.Time) When {
 	return oneOff{unixMilli: t.UnixMilli(), zone: displayZone(t.Location().String())}
@@ -112,6 +114,13 @@ func (j *Job) isDormant(run plannedRun, st jobstore.State, now time.Time) bool {
 	return st.Paused == nil || j.When.Next(now).IsZero() // otherwise, it can still be resumed in time
 }
 
+// hasRun reports whether the tick has started, or a triggered run has started since its time.
+func (o oneOff) hasRun(st jobstore.State) bool {
+	at := o.unixMilli
+	isTickDone := st.DoneUntil == at && st.Since != at // unlike LastClaimed, this survives data loss and a rename
+	return isTickDone || st.LastClaimed >= at || st.Started >= at
+}
+
 // describe sets the fields that are specific to a one-off job, in a status that is otherwise complete.
 func (o oneOff) describe(s *JobStatus, st jobstore.State) {
 	s.At = o.time().In(o.zone)
@@ -124,13 +133,12 @@ func (o oneOff) describe(s *JobStatus, st jobstore.State) {
 	}
 
 	at := o.unixMilli
-	isTickDone := st.DoneUntil == at && st.Since != at // unlike LastClaimed, this survives data loss and a rename
 	switch {
 	case !s.Next.IsZero():
 		if time.UnixMicro(st.NowMicros).Sub(s.At) > oneOffLateAfter {
 			s.Due = o.time()
 		}
-	case isTickDone, st.LastClaimed >= at, st.Started >= at:
+	case o.hasRun(st):
 		s.Done = true
 	case st.Paused != nil:
 	case st.Created > 0 && st.Created < at:

@@ -41,14 +41,14 @@ func TestOneOffJobEvents(t *testing.T) {
 
 		{name: "added late", steps: steps{62: start}, wantMissed: true, wantLog: "time had passed"},
 		{name: "added late and triggered", steps: steps{62: start, 70: triggerJob}, want: succeeded},
-		{name: "misses its deadline", job: noCatchUp, steps: steps{0: start, 50: stopAll, 90: start}, wantMissed: true, wantLog: "deadline"},
+		{name: "misses its deadline", job: noCatchUp, steps: steps{0: start, 50: stopAll, 90: start}, want: "ALERT", wantMissed: true, wantLog: "deadline"},
 		{name: "resumed in time", steps: steps{0: start, 10: pauseJob, 50: resumeJob}, want: succeeded},
 		{name: "resumed too late", steps: steps{0: start, 10: pauseJob, 70: resumeJob}, wantMissed: true, wantLog: "was paused"},
 		{name: "paused and resumed after its run", steps: steps{0: start, 90: pauseJob, 95: resumeJob}, want: succeeded},
 
 		{name: "data loss across its time", steps: steps{0: start, 50: disconnectRedis, 55: flushRedis, 70: reconnect}, want: succeeded},
 		{name: "data loss after its run", steps: steps{0: start, 90: flushRedis}, want: succeeded},
-		{name: "data loss after its deadline", job: noCatchUp, steps: steps{0: start, 50: stopAll, 90: start, 100: flushRedis}, wantMissed: true},
+		{name: "data loss after its deadline", job: noCatchUp, steps: steps{0: start, 50: stopAll, 90: start, 100: flushRedis}, want: "ALERT", wantMissed: true},
 		{name: "data loss while all hosts are down", steps: steps{0: start, 90: stopAll, 91: flushRedis, 92: start}, want: succeeded, wantMissed: true},
 		{name: "snapshot predates its run", steps: steps{0: start, 50: saveSnapshot, 90: loadSnapshot}, want: succeeded},
 
@@ -56,7 +56,7 @@ func TestOneOffJobEvents(t *testing.T) {
 		{name: "renamed during its run", steps: steps{0: start, 70: reload(editName)}, want: succeeded},
 		{name: "renamed after its run", steps: steps{0: start, 90: reload(editName)}, want: succeeded},
 		{name: "renamed after a late trigger", steps: steps{62: start, 70: triggerJob, 100: reload(editName)}, want: succeeded},
-		{name: "renamed after its deadline", job: noCatchUp, steps: steps{0: start, 50: stopAll, 90: start, 100: reload(editName)}, wantMissed: true},
+		{name: "renamed after its deadline", job: noCatchUp, steps: steps{0: start, 50: stopAll, 90: start, 100: reload(editName)}, want: "ALERT", wantMissed: true},
 		{name: "renamed without its former name", steps: steps{0: start, 90: reload(editLine)}, want: succeeded, wantMissed: true},
 	} {
 		runCaseForEachKind(t, tt.name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {

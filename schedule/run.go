@@ -113,7 +113,8 @@ func (o Outcome) isInterrupted() bool { return o == Stopped || o == Lost }
 func (o Outcome) isFailure() bool { return o == Failed || o == TimedOut }
 
 // ErrNotRepeated indicates that an interrupted run won't be rerun. The error passed to Job.Ended matches it
-// for another scheduler's lost run, and for a leader's interrupted run that no successor will rerun.
+// for another scheduler's lost run, for a leader's interrupted run that no successor will rerun, and for a
+// missed one-off job.
 var ErrNotRepeated = errors.New("schedule: the run will not be repeated")
 
 // A notRepeatedError matches ErrNotRepeated, and has the text of its cause.
