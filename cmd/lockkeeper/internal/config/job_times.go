@@ -40,16 +40,16 @@ func (r *reader) jobTimes(c *Command, n *node, o map[string]entry) {
 	}
 }
 
-// instant reads a time with a UTC offset, or a local time in zone, which may be nil. Seconds are optional.
+// instant reads a time that ends in an offset or "UTC", or a local time in zone, which may be nil. Seconds are optional.
 func (r *reader) instant(e entry, zone *time.Location) (time.Time, bool) {
 	text, ok := r.literal(e)
 	if !ok {
 		return time.Time{}, false
 	}
 
-	value := strings.Replace(strings.ToUpper(text), "T", " ", 1)
+	value := strings.NewReplacer("UTC", "Z", "T", " ").Replace(strings.ToUpper(text))
 	for _, layout := range []string{"2006-01-02 15:04", time.DateTime} {
-		for _, offset := range []string{"Z07:00", " Z07:00"} {
+		for _, offset := range []string{"Z07:00", " Z07:00", "Z0700", " Z0700"} {
 			if at, err := time.Parse(layout+offset, value); err == nil {
 				return at, true
 			}
