@@ -25,8 +25,8 @@ type Crontab struct {
 	// CronFile is a file from which this host's cron would run the same commands, or "".
 	CronFile string
 
-	// Previous is the last version of the file that had entries, if the crontab is being reloaded.
-	Previous string
+	// Previous is Schedule.Fingerprints of the file's previous version, if that is known.
+	Previous []Fingerprint
 }
 
 // A Machine looks up users and programs on the host, to resolve words that could be a program, a username or a day of
@@ -59,8 +59,8 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 
 	isEmpty := len(s.Jobs) == 0 && r.errors == nil && !r.hasSkipped
 	switch n := len(s.Jobs); {
-	case isEmpty && commentsOutAll(string(text), o.Previous):
-		s.Notes = append(s.Notes, filename+": every entry is commented out, so no jobs run; a scheduler can't start with this file")
+	case isEmpty && commentsOutAll(text, o.Previous):
+		s.Notes = append(s.Notes, filename+": every entry is commented out, so no jobs run")
 	case isEmpty:
 		r.fail(nil, "the crontab contains no commands")
 	case n > maxEntries:
@@ -69,6 +69,11 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 
 	if err := r.err(); err != nil {
 		return nil, err
+	}
+
+	s.Fingerprints = o.Previous
+	if !isEmpty {
+		s.Fingerprints = fingerprintEntries(text)
 	}
 
 	return s, nil
@@ -130,23 +135,12 @@ var variable = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s"'=][^\s=]*))\
 // CommandLines returns a crontab's entries with their whitespace normalized, omitting comments and variables.
 func CommandLines(text []byte) (lines []string) {
 	for line := range strings.Lines(string(text)) {
-		if line = strings.Join(strings.Fields(line), " "); line != "" && line[0] != '#' && !variable.MatchString(line) {
+		if line = collapseSpaces(line); line != "" && line[0] != '#' && !variable.MatchString(line) {
 			lines = append(lines, line)
 		}
 	}
 
 	return lines
-}
-
-// commentsOutAll reports whether text, which has no entries, still has all those of the previous version as comments. A
-// truncated file doesn't. Occurrences are counted, because a header may quote an entry as an example.
-func commentsOutAll(text, previous string) bool {
-	before := strings.Join(strings.Fields(previous), " ")
-	after := strings.Join(strings.Fields(text), " ")
-	isMissing := func(entry string) bool { return strings.Count(after, entry) < strings.Count(before, entry) }
-
-	entries := CommandLines([]byte(previous))
-	return len(entries) > 0 && !slices.ContainsFunc(entries, isMissing)
 }
 
 // nonBreakingSpaces often come with text that was copied from a web page. Neither cron nor a shell splits words at them.

@@ -493,7 +493,9 @@ func TestCrontabWithoutEntriesIsValidOnlyIfAllWereCommentedOut(t *testing.T) {
 		{name: "truncated after a new comment", previous: "@daily a\n@daily b", text: "# @daily a\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s, err := ParseCrontab([]byte(tt.text), "ann", Crontab{Name: "ann", Previous: tt.previous})
+			previous := fingerprintEntries([]byte(tt.previous))
+
+			s, err := ParseCrontab([]byte(tt.text), "ann", Crontab{Name: "ann", Previous: previous})
 
 			if !tt.isValid {
 				assert.ErrorContains(t, err, "contains no commands")

@@ -3,6 +3,7 @@ package schedulecmd
 import (
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/test/contract"
 )
 
@@ -10,5 +11,6 @@ func TestContract(t *testing.T) {
 	contract.Check(t,
 		contract.JSON[status]("Schedule"),
 		contract.Stored[jobRecord]("CrontabJob"),
+		contract.Stored[config.Fingerprint]("CrontabFingerprint"),
 	)
 }

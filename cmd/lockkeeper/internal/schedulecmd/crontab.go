@@ -1,6 +1,8 @@
 package schedulecmd
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -45,7 +47,8 @@ func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 		return nil, nil
 	}
 
-	return src.parse(src.text, src.path)
+	t, err := src.loadDeployed(c.Context())
+	return t.Schedule, err
 }
 
 // readCrontab reads the file that --crontab names. It returns nil without that flag.
@@ -79,10 +82,7 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 			return nil, err
 		}
 
-		if len(config.CommandLines(text)) > 0 {
-			o.Previous = string(text)
-		}
-
+		o.Previous = s.Fingerprints
 		if a.Env["TZ"] == "" {
 			noteIgnoredZoneFile(s, localZoneFile, a.Clock())
 		}
@@ -90,17 +90,35 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 		noteMissingHomes(s)
 		return s, nil
 	}
-	return &source{path: file, text: text, parse: parse}, nil
+	src := &source{path: file, text: text, parse: parse}
+	located, _ := locateCrontab(file, o)
+	mayBeCommentedOut := len(config.CommandLines(text)) == 0 && bytes.ContainsRune(text, '#')
+	if mayBeCommentedOut && located.Name != "" {
+		src.recallPrevious = func(ctx context.Context) error {
+			return a.OnConsole(0, func(k *cli.Console) (err error) {
+				o.Previous, err = readFingerprints(ctx, k.Locks, located.Name)
+				return k.Server.Explain(err)
+			})
+		}
+	}
+
+	return src, nil
+}
+
+// locateCrontab adds the options that a crontab's location implies. It also returns the absolute path, or "".
+func locateCrontab(file string, o config.Crontab) (_ config.Crontab, path string) {
+	path, err := filepath.Abs(file)
+	if err != nil || file == "-" {
+		return o, ""
+	}
+
+	applyPathDefaults(&o, path)
+	return o, path
 }
 
 // parseCrontab parses a crontab with the options that its location implies.
 func parseCrontab(text []byte, file string, o config.Crontab) (*config.Schedule, error) {
-	path := ""
-	if abs, err := filepath.Abs(file); err == nil && file != "-" {
-		path = abs
-		applyPathDefaults(&o, path)
-	}
-
+	o, path := locateCrontab(file, o)
 	cronFile, isSame := findInCron(cronFiles, path, text)
 	o.CronFile, o.HasUsers = cronFile, o.HasUsers || (isSame && hasUserColumn(cronFile))
 	s, err := config.ParseCrontab(text, file, o)

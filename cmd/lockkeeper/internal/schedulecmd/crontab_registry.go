@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
@@ -81,8 +82,9 @@ func (r *registry) register(ctx context.Context) (named scheduleFile, isRenamed 
 		text, _ := json.Marshal(records) // can't fail for these types
 		sum := sha256.Sum256(text)
 		digest := hex.EncodeToString(sum[:16])
-		if digest != r.digest {
-			isWritten, err := r.send(ctx, "write", r.digest, life, digest, string(text))
+		if digest != r.digest || r.current == nil { // a new version can change the fingerprints alone
+			fingerprints, _ := json.Marshal(r.file.Fingerprints) // can't fail for this type
+			isWritten, err := r.send(ctx, "write", r.digest, life, digest, string(text), string(fingerprints))
 			if err != nil {
 				return scheduleFile{}, false, err
 			}
@@ -249,6 +251,26 @@ func (r *registry) prune(ctx context.Context, records jobRecords, ofJobs []jobRe
 	}
 
 	return nil
+}
+
+// readFingerprints returns the fingerprints of the crontab that a schedule has registered last, or nil.
+func readFingerprints(ctx context.Context, locks *lockkeeper.Client, schedule string) ([]config.Fingerprint, error) {
+	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
+	defer cancel()
+
+	keys := []string{recordsKey(locks.Prefix(), schedule)}
+	reply, err := recordsScript.Run(ctx, locks.Conn(), new(script.ShebangSupport), keys, []string{"fingerprints"})
+	if err != nil {
+		return nil, err
+	}
+
+	var fingerprints []config.Fingerprint
+	text, _ := reply.(string)
+	if json.Unmarshal([]byte(text), &fingerprints) != nil { // unreadable ones count as missing
+		fingerprints = nil
+	}
+
+	return fingerprints, nil
 }
 
 // forgetRecords deletes the crontab records and the job lists of a schedule.

@@ -5,6 +5,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 	"unicode/utf16"
@@ -106,7 +107,9 @@ func TestCrontabPathDeterminesNameAndUser(t *testing.T) {
 		t.Run(path, func(t *testing.T) {
 			var got config.Crontab
 			applyPathDefaults(&got, path)
-			assert.Equal(t, got, want)
+			assert.Equal(t, got.Name, want.Name)
+			assert.Equal(t, got.User, want.User)
+			assert.Equal(t, got.HasUsers, want.HasUsers)
 		})
 	}
 }
@@ -184,4 +187,41 @@ func TestReloadAcceptsCrontabWhoseOnlyEntryIsCommentedOut(t *testing.T) {
 
 	scheduler.WaitForLog("every entry is commented out")
 	scheduler.WaitForLog("reloaded")
+}
+
+func TestCommentedOutCrontabSurvivesRestart(t *testing.T) {
+	t.Parallel()
+	const zone, first, second = "CRON_TZ=UTC\n", "0 0 29 2 * true\n", "0 0 29 2 * date\n"
+	const truncated = zone + "# " + first
+	const commentedOut = truncated + "# disabled: " + second
+	f := newFleet(t, quietJob)
+	file := clitest.WriteFile(t, "nightly.crontab", zone+first+second+"@yearly echo deleted\n")
+	run := []string{"schedule", "run", "--crontab", file, "--reload", "--redis", f.server.URL()}
+	scheduler := clitest.Start(t, nil, run...)
+	reload := func(text, wantLog string) {
+		overwrite(t, file, text)
+		scheduler.SendSignal(syscall.SIGHUP)
+		scheduler.WaitForLog(wantLog)
+	}
+	f.waitForScheduler(scheduler)
+	reload(zone+first+second, "msg=reloaded schedule=nightly jobs=2")
+	reload(commentedOut, "msg=reloaded schedule=nightly jobs=0")
+	scheduler.Stop()
+
+	overwrite(t, file, truncated)
+	clitest.Run(t, run...).Assert(t, cli.ExitUsage, "", "contains no commands")
+
+	// After a reboot, the scheduler may start before Redis.
+	overwrite(t, file, commentedOut)
+	f.server.Do(t, "SAVE")
+	f.server.Kill()
+	scheduler = clitest.Start(t, nil, run...)
+	scheduler.WaitForLog("waiting for Redis")
+	f.server.Restart()
+	f.waitForScheduler(scheduler)
+
+	f.scheduleWithoutFile("ls --check --crontab", file).Assert(t, cli.ExitOK, "OK", "")
+	reload(commentedOut+"# until Monday\n", "msg=reloaded schedule=nightly jobs=0")
+	reload(truncated, "reload failed")
+	reload(zone+first, "msg=reloaded schedule=nightly jobs=1")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -62,16 +63,20 @@ func runCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			t, err := src.load(src.text)
-			if err != nil {
-				return err
-			}
-
 			if o.reloads {
 				if o.watcher, err = newWatcher(src); err != nil {
 					return err
 				}
 				defer o.watcher.close()
+			}
+
+			t, err := loadAtStartup(c.Context(), a, src)
+			if c.Context().Err() != nil { // a shutdown is not a failure
+				return nil
+			}
+
+			if err != nil {
+				return err
 			}
 
 			return runSchedule(c.Context(), a, t, o)
@@ -91,6 +96,25 @@ type runOptions struct {
 	keepsOutput bool
 	reloads     bool
 	watcher     *watcher // nil without --reload
+}
+
+// loadAtStartup is like loadDeployed, but waits for Redis, because a scheduler must be able to start during an outage.
+func loadAtStartup(ctx context.Context, a *cli.App, src *source) (scheduleFile, error) {
+	for failures := 0; ; failures++ {
+		t, err := src.loadDeployed(ctx)
+		if !cli.IsTransient(err) {
+			return t, err
+		}
+
+		if failures == 0 {
+			a.Log.Warn("the crontab has no entries; waiting for Redis to tell whether they were commented out",
+				"file", src.path, "error", err)
+		}
+
+		if err := cli.Sleep(ctx, min(syncEvery, backoff.Delay(failures))); err != nil {
+			return scheduleFile{}, err
+		}
+	}
 }
 
 // runSchedule runs the jobs until ctx is canceled.
