@@ -38,6 +38,52 @@ func (s *Scheduler) Trigger(ctx context.Context, job string, r Request) (time.Ti
 	return s.store.Trigger(ctx, job, jobstore.Request(r))
 }
 
+// A Cancellation withdraws a [Request], and records who did so and why. See [Scheduler.CancelTrigger].
+type Cancellation struct {
+	// Trigger identifies the request. It is the result of Scheduler.Trigger, or At of JobStatus.Request.
+	Trigger time.Time
+
+	Reason string
+	By     string
+}
+
+// CancelTrigger withdraws a request from [Scheduler.Trigger] whose run has not started, such as one that is waiting
+// for a semaphore slot. The job's ticks, a run in progress and later requests are unaffected. It is safe to retry.
+//
+// The error matches [ErrNoRun] if the request is not pending, because its run has started or a later request has
+// replaced it.
+func (s *Scheduler) CancelTrigger(ctx context.Context, job string, c Cancellation) error {
+	if _, err := s.findJob(job); err != nil {
+		return err
+	}
+
+	if c.Trigger.IsZero() {
+		return errors.New("schedule: CancelTrigger requires Cancellation.Trigger")
+	}
+
+	isCanceled, err := s.store.CancelTrigger(ctx, job, jobstore.Cancellation(c))
+	if err != nil {
+		return err
+	}
+
+	if !isCanceled {
+		return fmt.Errorf("%w: that trigger of %q is not pending", ErrNoRun, job)
+	}
+
+	return nil
+}
+
+// LastCancellation returns the record of a job's most recently canceled trigger, or the zero value if there is none.
+// It tells a caller that is waiting for a triggered run that the run won't start.
+func (s *Scheduler) LastCancellation(ctx context.Context, job string) (Cancellation, error) {
+	if _, err := s.findJob(job); err != nil {
+		return Cancellation{}, err
+	}
+
+	c, err := s.store.LastCancellation(ctx, job)
+	return Cancellation(c), err
+}
+
 // Pause suspends a job's ticks on all hosts until [Scheduler.Resume] is called. It takes effect within
 // seconds, and does not interrupt a run in progress. The pause expires if no scheduler runs the schedule for
 // 90 days.

@@ -8,6 +8,7 @@ import (
 
 func TestContract(t *testing.T) {
 	contract.Check(t,
+		contract.Stored[Cancellation]("Cancellation"),
 		contract.Stored[Heartbeat]("Heartbeat"),
 		contract.Stored[Pause]("Pause"),
 		contract.Stored[Request]("Request"),

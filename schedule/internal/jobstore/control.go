@@ -4,8 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"strings"
 	"time"
 )
+
+var canceledScript = loadScript("canceled")
 
 // Trigger requests one run of a job, and returns the time of the request on the Redis clock.
 func (s *Store) Trigger(ctx context.Context, job string, r Request) (time.Time, error) {
@@ -15,6 +18,38 @@ func (s *Store) Trigger(ctx context.Context, job string, r Request) (time.Time, 
 	}
 
 	return s.control(ctx, job, "trigger", details)
+}
+
+// A Cancellation withdraws a pending trigger.
+type Cancellation struct {
+	Trigger time.Time `json:"trigger"` // Request.At
+	Reason  string    `json:"reason,omitempty"`
+	By      string    `json:"by,omitempty"`
+}
+
+// CancelTrigger deletes a pending trigger. It returns false if that trigger is neither pending nor already canceled.
+func (s *Store) CancelTrigger(ctx context.Context, job string, c Cancellation) (bool, error) {
+	details, err := json.Marshal(c)
+	if err != nil {
+		return false, err
+	}
+
+	at, err := s.control(ctx, job, "cancel", []byte(digits(c.Trigger.UnixMicro())+" "+string(details)))
+	return at.UnixMicro() > 0, err
+}
+
+// LastCancellation returns a job's most recent cancellation, or the zero value.
+func (s *Store) LastCancellation(ctx context.Context, job string) (Cancellation, error) {
+	reply, err := s.eval(ctx, canceledScript, []string{s.Keys(job).State})
+	if err != nil {
+		return Cancellation{}, err
+	}
+
+	var c Cancellation
+	text, _ := reply.(string)
+	_, details, _ := strings.Cut(text, " ")
+	_ = json.Unmarshal([]byte(details), &c) // a malformed field counts as missing
+	return c, nil
 }
 
 // Pause suspends a job's ticks.

@@ -39,6 +39,15 @@ func (c *console) pollHistory(ctx context.Context, job string, limit int) (runs 
 	return runs, err
 }
 
+// pollCancellation returns the record of a job's last canceled trigger, with the retries of read.
+func (c *console) pollCancellation(ctx context.Context, job string) (last schedule.Cancellation, err error) {
+	err = c.read(ctx, func() (err error) {
+		last, err = c.scheduler.LastCancellation(ctx, job)
+		return c.Server.Explain(err)
+	})
+	return last, err
+}
+
 // timeoutError wraps notEnded as a timeout. During an outage, it reports instead that the run's state is unknown.
 func (c *console) timeoutError(job string, timeout time.Duration, notEnded error) error {
 	if outageErr := c.retrier.OutageErr(); outageErr != nil {
