@@ -18,6 +18,9 @@ import (
 const runHelp = `Start a scheduler for the jobs in a config file or crontab. You can run any number of schedulers
 on any number of hosts. Each scheduled time of a job, called a tick, runs on one of them.
 
+The host with the earliest clock gets nearly every tick. To share the load, start all schedulers
+with --spread 200ms. This doesn't move leader jobs, one-off jobs or triggered runs.
+
 Commands receive ` + child.EnvName + `, ` + child.EnvFence + ` and ` + child.EnvOwner + ` in their
 environment, as with lockkeeper run, and the scheduled time in ` + envScheduled + `. A job with a
 semaphore also receives its slot number in ` + child.EnvSlot + `.
@@ -58,6 +61,10 @@ func runCommand(a *cli.App) *cobra.Command {
 				return cli.Usagef("--finish %s: must not be negative", o.finish)
 			}
 
+			if o.spread < 0 {
+				return cli.Usagef("--spread %s: must not be negative", o.spread)
+			}
+
 			src, err := readSource(a, c)
 			if err != nil {
 				return err
@@ -83,6 +90,7 @@ func runCommand(a *cli.App) *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&o.finish, "finish", 0, "how long to wait for running commands to finish on shutdown")
+	c.Flags().DurationVar(&o.spread, "spread", 0, "share ticks between hosts by delaying each by up to this time")
 	c.Flags().BoolVar(&o.keepsOutput, "keep-output", true, "store job output in Redis; false overrides the config file")
 	c.Flags().BoolVar(&o.reloads, "reload", false, "reload the file when it changes, and on SIGHUP")
 	metrics.AddFlag(c, &o.metrics)
@@ -91,6 +99,7 @@ func runCommand(a *cli.App) *cobra.Command {
 
 type runOptions struct {
 	finish  time.Duration
+	spread  time.Duration
 	metrics string // the address
 
 	keepsOutput bool
@@ -146,7 +155,7 @@ func runSchedule(ctx context.Context, a *cli.App, t scheduleFile, o runOptions) 
 	defer out.Close()
 
 	runner := &jobRunner{
-		App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, lostGrace: t.TTL / 5,
+		App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, spread: o.spread, lostGrace: t.TTL / 5,
 		pings: newOutbox(), failureHooks: newOutbox(), metrics: own.Schedule(t.Name), background: child.NewBackground(), throttle: child.NewThrottle(),
 	}
 	jobs := &deployer{jobRunner: runner, locks: locks, watcher: o.watcher, keepsOutput: o.keepsOutput}

@@ -174,6 +174,7 @@ func TestScheduleRejectsInvalidUsage(t *testing.T) {
 		{"history quiet --runs 0", "--runs 0: must be at least 1"},
 		{"trigger quiet --timeout 1s", "--timeout requires --wait"},
 		{"trigger quiet --wait --timeout -1s", "must not be negative"},
+		{"run --spread -1s", "--spread -1s: must not be negative"},
 		{"ls quiet", "lockkeeper schedule ls takes no arguments"},
 		{"lst", `unknown command "lst" for lockkeeper schedule; did you mean ls?`},
 	} {
