@@ -6,25 +6,29 @@ import (
 
 // MissingParents says which rows of a change have a foreign key that refers to a missing row, their parent.
 //
-// It has one element for each of Change.TableRows: the name of the table that lacks the parent, or noMissingParent. For
-// example, {"", "users"} means that only the second row's parent is missing, from the table users.
-type MissingParents []string
+// It has one element for each of Change.TableRows: the tables in which that row lacks a parent. For example,
+// {nil, {"posts", "users"}} means that the first row has its parents, and the second lacks both its post and its user.
+// The table is dialect.UnknownTable if the only evidence is a rejected write.
+type MissingParents [][]string
 
-const noMissingParent = ""
-
-// FirstTable returns the first table that lacks a parent row, or false if no parent is missing.
-func (m MissingParents) FirstTable() (table string, found bool) {
-	for _, table := range m {
-		if table != noMissingParent {
-			return table, true
-		}
-	}
-	return "", false
+// Tables returns the distinct tables that lack a parent row, sorted by name.
+func (m MissingParents) Tables() []string {
+	tables := slices.Concat(m...)
+	slices.Sort(tables)
+	return slices.Compact(tables)
 }
 
-func (m MissingParents) affectsAllRows() bool { return !slices.Contains(m, noMissingParent) }
+// AffectsRow reports whether row i lacks a parent.
+func (m MissingParents) AffectsRow(i int) bool { return i < len(m) && len(m[i]) > 0 }
 
-func (m MissingParents) affectsRow(i int) bool { return i < len(m) && m[i] != noMissingParent }
+// AffectsAnyRow reports whether a parent is missing.
+func (m MissingParents) AffectsAnyRow() bool {
+	return slices.ContainsFunc(m, func(tables []string) bool { return len(tables) > 0 })
+}
+
+func (m MissingParents) affectsAllRows() bool {
+	return !slices.ContainsFunc(m, func(tables []string) bool { return len(tables) == 0 })
+}
 
 // DropMissingParents drops the table rows whose parent rows are missing.
 func (c *Change) DropMissingParents(missing MissingParents) {
@@ -36,16 +40,17 @@ func (c *Change) DropMissingParents(missing MissingParents) {
 		return
 	}
 
-	c.Set = rowsWithParents(c.Set, missing)
-	c.WithoutClock = rowsWithParents(c.WithoutClock, missing)
+	c.Set = missing.RowsWithParents(c.Set)
+	c.WithoutClock = missing.RowsWithParents(c.WithoutClock)
 	c.SomeLackParents = true
 }
 
-func rowsWithParents(all [][]any, missing MissingParents) [][]any {
+// RowsWithParents returns the table rows that aren't known to lack a parent.
+func (m MissingParents) RowsWithParents(all [][]any) [][]any {
 	// The result must not be nil, because a change with a nil Set writes its Cells instead.
 	kept := [][]any{}
 	for i, cells := range all {
-		if !missing.affectsRow(i) {
+		if !m.AffectsRow(i) {
 			kept = append(kept, cells)
 		}
 	}

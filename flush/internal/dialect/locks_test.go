@@ -26,7 +26,7 @@ func TestReadsBetweenWritesDoNotWaitForLockedTable(t *testing.T) {
 	users, knownOrders := newTable("users"), newTable("orders")
 	rows := [][]any{{"ann"}}
 	missingIn, _ := db.FindMissingParents(ctx, db.pool, knownOrders, rows)
-	assert.SliceEqual(t, missingIn, []string{"users"})
+	assert.SliceEqual(t, missingIn[0], []string{"users"})
 
 	migration, err := db.pool.Begin()
 	db.requireNoError(err)
@@ -43,10 +43,10 @@ func TestReadsBetweenWritesDoNotWaitForLockedTable(t *testing.T) {
 	_, err = db.ListWriters(ctx, db.pool, "users")
 	assert.NoError(t, err)
 	db.ClearMissingForStoredRows(ctx, db.pool, users, rows, missingIn)
-	assert.SliceEqual(t, missingIn, []string{""}, "the row may exist")
+	assert.Len(t, missingIn[0], 0, "the row may exist")
 	for name, orders := range map[string]*dialect.Table{"cached catalog": knownOrders, "unread catalog": newTable("orders")} {
 		missingIn, isComplete := db.FindMissingParents(ctx, db.pool, orders, rows)
-		assert.SliceEqual(t, missingIn, []string{""}, name)
+		assert.Len(t, missingIn[0], 0, name)
 		assert.False(t, isComplete, name)
 	}
 	assert.NoError(t, ctx.Err(), "a read has waited for the lock")

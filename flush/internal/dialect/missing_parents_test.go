@@ -2,6 +2,7 @@ package dialect_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -37,6 +38,28 @@ func TestLookupFindsOrphansOfIntegerThatReferencesNumeric(t *testing.T) {
 
 	missingIn, isComplete := db.FindMissingParents(t.Context(), db.pool, profiles, [][]any{{int64(1)}, {int64(2)}})
 
-	assert.SliceEqual(t, missingIn, []string{"", "users"})
+	assert.Len(t, missingIn[0], 0)
+	assert.SliceEqual(t, missingIn[1], []string{"users"})
 	assert.True(t, isComplete)
+}
+
+func TestLookupReportsExactlyTheTablesThatLackAParent(t *testing.T) {
+	forEachLiveDB(t, func(t *testing.T, db *liveDB) {
+		db.exec("CREATE TABLE posts (id bigint PRIMARY KEY)", "INSERT INTO posts VALUES (1)",
+			"CREATE TABLE users (id bigint PRIMARY KEY)", "INSERT INTO users VALUES (1)",
+			`CREATE TABLE likes (post bigint, who bigint, PRIMARY KEY (post, who),
+				FOREIGN KEY (post) REFERENCES posts (id), FOREIGN KEY (who) REFERENCES users (id))`)
+		key := []dialect.Column{column(t, "post", "int64"), column(t, "who", "int64")}
+		likes := &dialect.Table{Name: "likes", Key: key, PKPrefixWidth: len(key)}
+		const stored, missing int64 = 1, 9
+		rows := [][]any{{stored, stored}, {missing, stored}, {stored, missing}, {missing, missing}}
+
+		missingIn, isComplete := db.FindMissingParents(t.Context(), db.pool, likes, rows)
+
+		assert.True(t, isComplete)
+		for i, want := range [][]string{nil, {"posts"}, {"users"}, {"posts", "users"}} {
+			slices.Sort(missingIn[i])
+			assert.SliceEqual(t, missingIn[i], want, rows[i])
+		}
+	})
 }

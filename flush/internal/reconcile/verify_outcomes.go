@@ -61,7 +61,7 @@ func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (ke
 	missingParents, _ := v.Sink.FindMissingParents(ctx, changes)
 	for i, change := range changes {
 		all := change.TableRows()
-		withParent := rowsWithParents(all, missingParents[i])
+		withParent := missingParents[i].RowsWithParents(all)
 		switch len(withParent) {
 		case len(all):
 			kept = append(kept, change)
@@ -70,17 +70,6 @@ func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (ke
 		default:
 			change.Set = withParent // Set holds the rows of a change that has several
 			kept = append(kept, change)
-		}
-	}
-	return kept
-}
-
-// rowsWithParents returns the table rows whose foreign keys are satisfied. If missingIn is ["", "users"], the second
-// row refers to a row that the table users lacks. If it is nil, nothing was checked, and all rows are kept.
-func rowsWithParents(tableRows [][]any, missingIn []string) (kept [][]any) {
-	for i, row := range tableRows {
-		if missingIn == nil || missingIn[i] == "" {
-			kept = append(kept, row)
 		}
 	}
 	return kept

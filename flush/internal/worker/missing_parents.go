@@ -64,7 +64,7 @@ func (h *missingParentHandler) handleAll(ctx context.Context) (found bool, err e
 			h.linked = append(h.linked, change)
 			continue
 		}
-		if _, lacksParent := batch.MissingParents(missing).FirstTable(); !lacksParent {
+		if !missing.AffectsAnyRow() {
 			h.addToNextTx(&change)
 			continue
 		}
@@ -170,8 +170,9 @@ func (h *missingParentHandler) expectedWaitEnd(change *batch.Change, missing bat
 	}
 	retries := &h.batch.taken.Retries
 	readAt := h.session.waiting.FirstRead(retries, change)
+	tables := missing.Tables()
 	for _, search := range h.session.parents.byChild[change.Route] {
-		mayLackRow := slices.Contains(missing, search.table) || slices.Contains(missing, dialect.UnknownTable)
+		mayLackRow := slices.Contains(tables, search.table) || slices.Contains(tables, dialect.UnknownTable)
 		if !mayLackRow || !search.refreshedAt.Equal(retries.ReadAt) {
 			continue
 		}
@@ -190,8 +191,7 @@ func (h *missingParentHandler) expectedWaitEnd(change *batch.Change, missing bat
 func (h *missingParentHandler) parkAsRejected(
 	ctx context.Context, change *batch.Change, missing batch.MissingParents,
 ) error {
-	parentTable, _ := missing.FirstTable()
-	rejected := h.rejectionFor(parentTable)
+	rejected := h.rejectionFor(missing.Tables()[0])
 	if change.IsConsumed() {
 		flagForParking(change, rejected)
 		h.addToNextTx(change)
@@ -260,7 +260,7 @@ func (s *Session) mayGetMissingRow(
 	case class == dialect.BadReference && !change.IsDelete && s.sink.SQL != nil:
 		ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		defer cancel()
-		unknown := slices.Repeat(batch.MissingParents{dialect.UnknownTable}, len(change.TableRows()))
+		unknown := slices.Repeat(batch.MissingParents{{dialect.UnknownTable}}, len(change.TableRows()))
 		if prospect, _ := s.lookForParents(ctx, b, change, unknown); prospect != batch.RowMayArrive {
 			return false
 		}

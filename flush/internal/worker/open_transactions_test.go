@@ -2,6 +2,7 @@ package worker_test
 
 import (
 	"context"
+	"database/sql"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -88,4 +89,35 @@ func TestNewWorkerKeepsWaitingForUncommittedParent(t *testing.T) {
 
 	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
 	env.AssertRows("SELECT post FROM event", "7")
+}
+
+// One parent is committed after the minimum wait, when only the other's open transaction can prevent the drop.
+func TestEntryWaitsForBothUncommittedParents(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	for name, tc := range map[string]struct{ first, last string }{
+		"post commits first":   {first: "post", last: "author"},
+		"author commits first": {first: "author", last: "post"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := newEnvWithWitness(t)
+			env.Exec("CREATE TABLE author (id bigint PRIMARY KEY)",
+				"ALTER TABLE event ADD FOREIGN KEY (n) REFERENCES author")
+			first := env.HoldLocks("INSERT INTO " + tc.first + " VALUES (7)")
+			last := env.HoldLocks("INSERT INTO " + tc.last + " VALUES (7)")
+			env.StartWorker("a", env.Sink, nil)
+			env.Do("RPUSH", "events", `{"post":7,"n":7}`)
+			env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "1")
+
+			for i, tx := range []*sql.Tx{first, last} {
+				env.Do("RPUSH", "others", `{"post":9,"n":1}`)
+				env.WaitForStatus("another orphan is dropped", func(s flush.Status) bool { return droppedCount(s) > i })
+				env.RequireNoError(tx.Commit())
+			}
+
+			env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
+			env.AssertRows("SELECT post, n FROM event", "7 7")
+		})
+	}
 }
