@@ -43,7 +43,11 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 		return &State{Name: StateRestored, Text: d.Summary, IsImplied: true}
 	}
 
-	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for recovery options: " + s.origin.Command("status")}
+	state := &State{
+		Name: StateEmptied,
+		Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."),
+		Do:   s.origin.suggest("for recovery options:", "status"),
+	}
 	if reason == flushstate.Restored {
 		state.Name = StateRestored
 	}

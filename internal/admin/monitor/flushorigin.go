@@ -50,8 +50,10 @@ var goEquivalents = map[string]string{
 	"verify --repair --deletes 100% --table": "engine.Verify(ctx, nil, flush.VerifyOptions{Repair: true, Deletes: 1, Table: %q})",
 }
 
-// flushCommandByName is Command for the origin from FlushOnRedis. If it is unknown where the job is defined, a command
-// that needs the mappings is followed by its Go equivalent in a shell comment.
+// isFlushByName reports whether o is from FlushOnRedis.
+func (o Origin) isFlushByName() bool { return o.group == "flush" && o.name != "" }
+
+// flushCommandByName is shellCommand for the origin from FlushOnRedis.
 func (o Origin) flushCommandByName(verb string, args []string) string {
 	words := strings.Fields(verb)
 	if slices.Contains(subcommandsByName, words[0]) {
@@ -63,21 +65,21 @@ func (o Origin) flushCommandByName(verb string, args []string) string {
 		return o.commands.Line(slices.Concat([]string{"flush"}, words, args, job)...)
 	}
 
-	withFile := FlushFile("FILE", 0).WithCommands(o.commands).Command(verb, args...)
+	return FlushFile("FILE", 0).WithCommands(o.commands).shellCommand(verb, args)
+}
+
+// goEquivalent returns the Go code for a command that needs the mappings, or "" if they are known to be in a file.
+func (o Origin) goEquivalent(verb string, args []string) string {
 	inGo, hasEquivalent := goEquivalents[verb]
-	if !hasEquivalent || o.definedIn == flushstate.DefinedInFile {
-		return withFile
+	if !hasEquivalent || !o.isFlushByName() || o.definedIn == flushstate.DefinedInFile {
+		return ""
 	}
 
 	if len(args) > 0 {
-		inGo = fmt.Sprintf(inGo, args[0])
+		return fmt.Sprintf(inGo, args[0])
 	}
 
-	if o.isGo() {
-		return inGo
-	}
-
-	return withFile + " # in Go: " + inGo
+	return inGo
 }
 
 // isGo reports whether all of the job's workers are known to be Go programs, which have no config file.

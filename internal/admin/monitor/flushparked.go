@@ -72,9 +72,8 @@ func (s *Flush) checkParked() *State {
 	}
 
 	if causes.inDoubt == 0 {
-		state := newFailure(StateParked, what, "")
-		state.referTo("the reasons: " + list)
-		return state
+		fix := Fix{Advice: "see the reasons:", Command: list, IsReference: true}
+		return &State{Name: StateParked, Fails: true, Text: what, Do: fix}
 	}
 
 	inDoubt := text.Count(causes.inDoubt, "entry was in flight", "entries were in flight")
@@ -99,5 +98,7 @@ func (s *Flush) checkParked() *State {
 		d.Details = []string{"Other entries are also parked. In total, " + what + "."}
 	}
 
-	return newFailure(StateParked, what+"; "+d.Summary, "for the in-doubt entries: "+d.Choices[0].Command).withDecision(d)
+	fix := Fix{Advice: "for the in-doubt entries:", Command: d.Choices[0].Command}
+	state := &State{Name: StateParked, Fails: true, Text: what + "; " + d.Summary, Do: fix}
+	return state.withDecision(d)
 }

@@ -75,14 +75,13 @@ func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 }
 
 func (s *Flush) describeLoading() *State {
-	return newState(StateLoading, "workers are waiting for flush load to repopulate Redis from the database; "+s.Remaining(), "")
+	what := "workers are waiting for flush load to repopulate Redis from the database; " + s.Remaining()
+	return &State{Name: StateLoading, Text: what}
 }
 
 func (s *Flush) describeJobPause(p *FlushPause) *State {
 	what := fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining())
-	state := newState(StatePaused, what, "to resume it: "+s.origin.Command("resume"))
-	state.continuesName = true
-	return state
+	return &State{Name: StatePaused, Text: what, Do: s.origin.suggest("to resume it:", "resume"), continuesName: true}
 }
 
 func (s *Flush) describeStandbyTrouble(p *FlushProcess) *State {
@@ -102,9 +101,7 @@ func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
 func (s *Flush) describeFailedScan(scan flush.ScanResult) *State {
 	what := fmt.Sprintf("changes may not reach table %s; %s reports: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble))
 	_, remedy := s.classifyTrouble(scan.Trouble, scan.TroubleSource)
-	state := newState(StateScanFailed, what, remedy)
-	state.Trouble = scan.Trouble
-	return state
+	return &State{Name: StateScanFailed, Text: what, Do: remedy, Trouble: scan.Trouble}
 }
 
 func (s *Flush) describeForeignLock() *State {
@@ -113,7 +110,11 @@ func (s *Flush) describeForeignLock() *State {
 		left = fmt.Sprintf("it expires in %s", text.Duration(text.FromSeconds(s.Active.LeaseSeconds)))
 	}
 
-	return newState(StateForeign, "the job's lock key was not set by Lockkeeper; "+left, "find out which program set the key")
+	return &State{
+		Name: StateForeign,
+		Text: "the job's lock key was not set by Lockkeeper; " + left,
+		Do:   Fix{Advice: "find out which program set the key"},
+	}
 }
 
 func (s *Flush) describeTakeover() *State {
@@ -125,7 +126,7 @@ func (s *Flush) describeTakeover() *State {
 	}
 
 	what := text.Count(running, "worker is", "workers are") + " on standby, so a takeover is expected shortly; " + s.Remaining()
-	return newState(StateInactive, what, "")
+	return &State{Name: StateInactive, Text: what}
 }
 
 func (s *Flush) describeNoProcess() *State {
@@ -134,7 +135,7 @@ func (s *Flush) describeNoProcess() *State {
 		what += "; either this job has never run here (check --redis and --prefix) or Redis has lost its data"
 	}
 
-	return newState(StateInactive, what, "start a worker: "+s.origin.Command("run"))
+	return &State{Name: StateInactive, Text: what, Do: s.origin.suggest("start a worker:", "run")}
 }
 
 func (s *Flush) describeNoMatches(scan flush.ScanResult) *State {
@@ -143,5 +144,6 @@ func (s *Flush) describeNoMatches(scan flush.ScanResult) *State {
 		what += " (" + text.Line(scan.WhyIgnored) + ")"
 	}
 
-	return newState(StateNothingFits, what, "compare its patterns and fields with the data: "+s.origin.Command("plan"))
+	fix := s.origin.suggest("compare its patterns and fields with the data:", "plan")
+	return &State{Name: StateNothingFits, Text: what, Do: fix}
 }

@@ -54,7 +54,7 @@ func TestStateReflectsSourceOfWorkerError(t *testing.T) {
 			assert.Equal(t, got.Name, tt.state)
 			assert.True(t, got.Fails, "a worker error must fail the health check")
 			if tt.state != StateOther {
-				assert.Equal(t, got.Do, tt.advice)
+				assert.Equal(t, got.Do.String(), tt.advice)
 			}
 		})
 	}

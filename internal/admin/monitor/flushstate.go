@@ -125,7 +125,8 @@ func (s *Flush) checkMissingReport() *State {
 		return nil
 	}
 
-	return newState(StateInactive, fmt.Sprintf("%s holds the lock but has not reported any activity; %s", s.Active.Label, s.Remaining()), "")
+	what := fmt.Sprintf("%s holds the lock but has not reported any activity; %s", s.Active.Label, s.Remaining())
+	return &State{Name: StateInactive, Text: what}
 }
 
 // overdueScan returns the table whose scan is most overdue and by how much, or "" if none is. A scan is allowed to take
@@ -158,7 +159,8 @@ func (s *Flush) checkOverdueScan() *State {
 		return nil
 	}
 
-	return newState(StateScanning, fmt.Sprintf("the scan for table %s was due %s ago and has not finished", table, text.Duration(overdue)), "")
+	what := fmt.Sprintf("the scan for table %s was due %s ago and has not finished", table, text.Duration(overdue))
+	return &State{Name: StateScanning, Text: what}
 }
 
 // capturesAllChanges reports whether the active worker's change capture is running without a gap.
@@ -175,7 +177,7 @@ func (s *Flush) checkCaptureGap() *State {
 		return nil
 	}
 
-	return newState(StateScanning, "a scan is needed to find missed changes: "+text.Line(w.Follow.Gap), "")
+	return &State{Name: StateScanning, Text: "a scan is needed to find missed changes: " + text.Line(w.Follow.Gap)}
 }
 
 // Following describes how the active worker detects changes, or returns "" if no mapping uses follow.
@@ -205,8 +207,12 @@ func (s *Flush) checkStrandedKeys() *State {
 		return nil
 	}
 
-	return newFailure(StateStranded, text.Count(s.Stranded, "key was", "keys were")+" held back for a table that is not in the config file",
-		"start a worker with this version and config file; it requeues them once it is active")
+	return &State{
+		Name:  StateStranded,
+		Fails: true,
+		Text:  text.Count(s.Stranded, "key was", "keys were") + " held back for a table that is not in the config file",
+		Do:    Fix{Advice: "start a worker with this version and config file; it requeues them once it is active"},
+	}
 }
 
 func (s *Flush) checkStrandedJobs() *State {
@@ -216,8 +222,12 @@ func (s *Flush) checkStrandedJobs() *State {
 
 	job := s.StrandedJobs[0]
 	setting := s.origin.fileOrGo("job: "+job+" in a copy of the config file", fmt.Sprintf("Config.Job = %q", job))
-	return newFailure(StateStranded, fmt.Sprintf("job %s previously consumed these keys and left unwritten or parked entries", job),
-		"start a worker with "+setting+", then resume its mappings, drain it, retry or drop its parked entries, and stop it")
+	return &State{
+		Name:  StateStranded,
+		Fails: true,
+		Text:  fmt.Sprintf("job %s previously consumed these keys and left unwritten or parked entries", job),
+		Do:    Fix{Advice: "start a worker with " + setting + ", then resume its mappings, drain it, retry or drop its parked entries, and stop it"},
+	}
 }
 
 func (s *Flush) checkRewriting() *State {
@@ -225,7 +235,7 @@ func (s *Flush) checkRewriting() *State {
 		return nil
 	}
 
-	return newState(StateBehind, "the database has reverted to older data, so the job is rewriting all keys", "")
+	return &State{Name: StateBehind, Text: "the database has reverted to older data, so the job is rewriting all keys"}
 }
 
 func (s *Flush) describeLastLoss() string {
@@ -265,10 +275,11 @@ func (s *Flush) checkLag() *State {
 
 	if s.Busy > 0 {
 		behind += "; " + text.Count(s.Busy, "entry is", "entries are") + " waiting for locked or missing rows"
-		return newState(StateBehind, behind, "look for a long transaction, or a stopped or paused job that inserts those rows")
+		fix := Fix{Advice: "look for a long transaction, or a stopped or paused job that inserts those rows"}
+		return &State{Name: StateBehind, Text: behind, Do: fix}
 	}
 
-	return newState(StateBehind, behind, "")
+	return &State{Name: StateBehind, Text: behind}
 }
 
 func (s *Flush) checkConfig() *State {

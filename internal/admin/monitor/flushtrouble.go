@@ -17,8 +17,7 @@ import (
 // describeTrouble returns the state for a worker's error. what is the full description.
 func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
-	state := newState(name, what, do)
-	state.Trouble = p.Trouble
+	state := &State{Name: name, Text: what, Do: do, Trouble: p.Trouble}
 	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
 	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
 	case flushstate.TroubleOfOtherDatabase:
@@ -72,7 +71,7 @@ func (s *Flush) announceRestored(condition string) string {
 }
 
 // classifyTrouble returns the state name and suggested fix for a worker's error.
-func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
+func (s *Flush) classifyTrouble(trouble, source string) (name string, do Fix) {
 	if source == "" {
 		source = guessTroubleSource(trouble)
 	}
@@ -84,27 +83,28 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 			move += " (it halts with " + StateRestored + " if consumed entries are missing)"
 		}
 
-		return StateOther, "correct the database URL in the worker's " + s.origin.fileOrGo("config file", "settings") + " or, " + move + ", start the worker once with " + s.origin.Command("run --adopt-database")
+		correct := "correct the database URL in the worker's " + s.origin.fileOrGo("config file", "settings")
+		return StateOther, s.origin.suggest(correct+" or, "+move+", start the worker once with", "run --adopt-database")
 	case source == flushstate.TroubleOfDroppedTables:
-		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.origin.Command(recreateTables))
+		return StateDatabase, s.suggestForDroppedTables(recreateTables)
 	case source == flushstate.TroubleOfRemadeTables:
-		return StateOther, s.suggestForDroppedTables("start a worker once with " + s.origin.Command("run --adopt-database"))
+		return StateOther, s.suggestForDroppedTables("run --adopt-database")
 	case source != flushstate.TroubleOfRedis:
-		return StateDatabase, ""
+		return StateDatabase, Fix{}
 	case script.Denied(trouble):
-		return StateRedis, grantRedisPermissions
+		return StateRedis, Fix{Advice: grantRedisPermissions}
 	}
 
-	return StateRedis, ""
+	return StateRedis, Fix{}
 }
 
-func (s *Flush) suggestForDroppedTables(fallback string) string {
+func (s *Flush) suggestForDroppedTables(fallback string) Fix {
 	do := "restore the lockkeeper_* tables from a backup and exclude them from schema migrations; without a backup, "
 	if s.Parked > 0 && s.Polls {
 		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.origin.Command("parked ls"), s.Parked, s.ParkedNoun())
 	}
 
-	return do + fallback
+	return s.origin.suggest(do+"start a worker once with", fallback)
 }
 
 // Older workers report errors without a source. These strings match their messages, and must not change when the

@@ -39,7 +39,21 @@ func FlushFile(file string, interval time.Duration) Origin {
 // Command returns a command line for this schedule or flush job. verb is a subcommand with any fixed flags, separated
 // by spaces. Pass user-defined values, such as job and table names, in args.
 func (o Origin) Command(verb string, args ...string) string {
-	if o.name != "" && o.group == "flush" {
+	return o.suggest("", verb, args...).commandLine()
+}
+
+// suggest returns a fix that ends with a command for this schedule or flush job. verb and args are as for Command.
+func (o Origin) suggest(advice, verb string, args ...string) Fix {
+	inGo := o.goEquivalent(verb, args)
+	if inGo != "" && o.isGo() {
+		return Fix{Advice: advice, Command: inGo}
+	}
+
+	return Fix{Advice: advice, Command: o.shellCommand(verb, args), InGo: inGo}
+}
+
+func (o Origin) shellCommand(verb string, args []string) string {
+	if o.isFlushByName() {
 		return o.flushCommandByName(verb, args)
 	}
 
@@ -85,5 +99,6 @@ func (o Origin) WithCommands(commands text.CommandBuilder) Origin {
 func (o Origin) configDiffers(what string, processes []string) *State {
 	file := cmp.Or(o.file, "the newest process")
 	problem := fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file)
-	return newState(StateConfig, problem, "deploy the same "+o.settings()+" to every host and restart")
+	fix := Fix{Advice: "deploy the same " + o.settings() + " to every host and restart"}
+	return &State{Name: StateConfig, Text: problem, Do: fix}
 }

@@ -268,7 +268,7 @@ func (s *Flush) describeTransition(state State) string {
 		return StateOK
 	}
 
-	state.Do = ""
+	state.Do = Fix{}
 	return state.Line()
 }
 
@@ -281,7 +281,7 @@ func (s *Schedule) stateOf(job string) (name, line string) {
 	}
 
 	state := s.States[i]
-	state.Do = ""
+	state.Do = Fix{}
 	for n := range s.Jobs {
 		switch j := &s.Jobs[n]; {
 		case j.Name != job:

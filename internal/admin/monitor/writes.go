@@ -72,9 +72,9 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, shebang *script.
 	}
 
 	words := refusalMessages[refusals[i]]
-	state := newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
-	state.DoIsReference = refusals[i] == script.CantSave
-	return state
+	fix := Fix{Advice: words.do, IsReference: refusals[i] == script.CantSave}
+	what := server + " " + words.cause + ", so locks can't be acquired on it"
+	return &State{Name: StateNoWrites, Fails: true, Text: what, Do: fix}
 }
 
 // probeKeys returns one key for each primary that can store Lockkeeper's keys.

@@ -79,11 +79,11 @@ func summaryOf(s monitor.State) string {
 // doOf returns a state's suggested fix, unless it would be redundant: the page already shows the referenced details,
 // a linked page shows the fix itself, and a decision lists recovery options instead.
 func doOf(s monitor.State) string {
-	if s.DoIsReference || linkOf(s) != "" || s.Decision != nil {
+	if s.Do.IsReference || linkOf(s) != "" || s.Decision != nil {
 		return ""
 	}
 
-	return s.Do
+	return s.Do.String()
 }
 
 // span formats a duration using its two largest units.

@@ -28,6 +28,11 @@ func describe(path string, t reflect.Type, options string) []string {
 	}
 
 	kind := kindOf(t)
+	if kind == "string" && t.Kind() == reflect.Struct {
+		// omitempty has no effect on a struct, which needs omitzero to be omitted like an empty string.
+		options = strings.NewReplacer(",omitempty", "", ",omitzero", ",omitempty").Replace(options)
+	}
+
 	lines := []string{path + " " + kind + options}
 	switch kind {
 	case "object":
@@ -52,8 +57,10 @@ func kindOf(t reflect.Type) string {
 		return "nanoseconds"
 	case *[]byte:
 		return "base64"
-	case json.Marshaler, encoding.TextMarshaler:
+	case json.Marshaler:
 		panic(fmt.Sprintf("contract: %s encodes itself: add it to kindOf, and pin an example with Text", t))
+	case encoding.TextMarshaler: // its own tests must pin the text
+		return "string"
 	}
 
 	switch zero := reflect.Zero(t); {

@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -29,5 +30,20 @@ func TestLinesFollowTheJSONEncoding(t *testing.T) {
 		"json R.Untagged[].* nanoseconds",
 		"json R.at time,omitzero",
 		"json R.id integer",
+	})
+}
+
+func TestTextMarshalerIsListedAsString(t *testing.T) {
+	type record struct {
+		Optional netip.Addr `json:"optional,omitzero"`
+		Present  netip.Addr `json:"present,omitempty"`
+	}
+
+	lines := JSON[record]("R")
+
+	assert.SliceEqual(t, slices.Sorted(slices.Values(lines)), []string{
+		"json R object",
+		"json R.optional string,omitempty",
+		"json R.present string",
 	})
 }

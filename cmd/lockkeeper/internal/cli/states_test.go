@@ -15,8 +15,8 @@ import (
 
 func TestRecapListsOrCountsEveryProblem(t *testing.T) {
 	states := []monitor.State{
-		{Name: "RUN FAILED", Text: "a", Do: "fix it"},
-		{Name: "RUN FAILED", Text: "b", Do: "fix it"},
+		{Name: "RUN FAILED", Text: "a", Do: monitor.Fix{Advice: "fix it"}},
+		{Name: "RUN FAILED", Text: "b", Do: monitor.Fix{Advice: "fix it"}},
 		{Name: "JOB IS LATE", Text: "b", IsImplied: true},
 		{Name: "RUN FAILED", Text: "c: an error that is too long"},
 		{Name: "JOB PAUSED", Text: "d"},

@@ -1,0 +1,45 @@
+package monitor
+
+// A Fix suggests what to do about a state. The zero value suggests nothing. In JSON, it is a string.
+type Fix struct {
+	Advice      string // ends with the word or colon that introduces Command, if there is one
+	Command     string // a shell command, or Go code for a job that is defined in Go
+	InGo        string // the Go equivalent of Command, if it is unknown where the job is defined
+	IsReference bool   // it only says where to find details
+	Alternative *Fix   // continues the sentence with a second command
+}
+
+// seeOutputOf refers to a command that prints more details.
+func seeOutputOf(command string) Fix { return Fix{Advice: "see", Command: command, IsReference: true} }
+
+// String formats the fix as a single line.
+func (f Fix) String() string {
+	line := f.Advice
+	if f.Command != "" {
+		line += " " + f.commandLine()
+	}
+
+	if f.Alternative != nil {
+		line += "; " + f.Alternative.String()
+	}
+
+	return line
+}
+
+// commandLine returns the command, with any Go equivalent in a shell comment.
+func (f Fix) commandLine() string {
+	if f.InGo == "" {
+		return f.Command
+	}
+
+	return f.Command + " # in Go: " + f.InGo
+}
+
+// MarshalText returns the same text as String.
+func (f Fix) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
+
+// UnmarshalText stores the whole line as Advice.
+func (f *Fix) UnmarshalText(line []byte) error {
+	*f = Fix{Advice: string(line)}
+	return nil
+}
