@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -31,8 +31,7 @@ func (s *SQL) addMissingGrants(ctx context.Context, err error) error {
 	if len(grants) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\nThe user lacks privileges. Once the tables exist, ask an administrator to run this "+
-		"in the same database:\n  %s", err, strings.Join(grants, "\n  "))
+	return &sqlerr.MissingGrantsError{Err: err, Statements: grants}
 }
 
 func (s *SQL) checkOwnTables(ctx context.Context) error {

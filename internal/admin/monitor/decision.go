@@ -19,6 +19,8 @@ type Choice struct {
 	When    string `json:"when"`              // when to choose it, and what it does
 	Cost    string `json:"cost"`              // what it discards
 	Command string `json:"command,omitempty"` // "" if no Lockkeeper command is needed
+
+	IsDryRun bool `json:"-"` // Command changes nothing; only the first choice can be a dry run
 }
 
 // String formats the choice as a single line.
@@ -52,23 +54,26 @@ func (d *Decision) lines() (lines []string) {
 	return lines
 }
 
-// WithChoices returns a message with the choices below it.
-func WithChoices(message string, choices ...Choice) string {
-	d := Decision{Choices: choices}
-	return message + "\n" + strings.Join(d.lines(), "\n")
+// A DecisionError means that an action can't succeed until an operator chooses a recovery option. Wrap it with %w, so
+// that the CLI can repeat its dry run below the options that discard data.
+type DecisionError struct {
+	Message string
+	Choices []Choice
 }
 
-// RecapChoices shortens a message from WithChoices to its first line and its dry run. It returns "" for a message that
-// offers no dry run.
-func RecapChoices(message string) string {
-	_, rest, found := strings.Cut(message, changesNothing+"\n")
-	if !found {
+// Error returns the message with the choices below it.
+func (e *DecisionError) Error() string {
+	d := Decision{Choices: e.Choices}
+	return e.Message + "\n" + strings.Join(d.lines(), "\n")
+}
+
+// Recap returns summary followed by the dry run, or "" if there is none.
+func (e *DecisionError) Recap(summary string) string {
+	if len(e.Choices) == 0 || !e.Choices[0].IsDryRun {
 		return ""
 	}
 
-	summary, _, _ := strings.Cut(message, "\n")
-	command, _, _ := strings.Cut(rest, "\n")
-	return suggestDryRun(summary, strings.TrimSpace(command))
+	return suggestDryRun(summary, e.Choices[0].Command)
 }
 
 func suggestDryRun(summary, command string) string {

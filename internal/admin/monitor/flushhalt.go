@@ -214,9 +214,9 @@ func (h halt) listChoices(reason flushstate.Reason) []Choice {
 // ChooseEntries returns the recovery option for an emptied Redis when only take mappings remain to be resumed.
 func ChooseEntries(command CommandFunc) Choice {
 	return Choice{
-		"If Redis started empty, resume with its current entries.",
-		"This discards nothing. However, if Redis loaded a snapshot that predates the job's first run, the entries in that snapshot are counted twice.",
-		command("resume --accept-empty"),
+		When:    "If Redis started empty, resume with its current entries.",
+		Cost:    "This discards nothing. However, if Redis loaded a snapshot that predates the job's first run, the entries in that snapshot are counted twice.",
+		Command: command("resume --accept-empty"),
 	}
 }
 
@@ -225,16 +225,20 @@ func (h halt) chooseWithoutLoad() Choice {
 		return ChooseEntries(h.command)
 	}
 
-	return Choice{"This job has no Redis keys to restore, so resume once Redis is healthy.", "This discards nothing.", h.command("resume --accept-empty")}
+	return Choice{
+		When:    "This job has no Redis keys to restore, so resume once Redis is healthy.",
+		Cost:    "This discards nothing.",
+		Command: h.command("resume --accept-empty"),
+	}
 }
 
 const changesNothing = "This changes nothing."
 
 func (h halt) listChoicesAfterEmptied() []Choice {
 	withoutLoad := Choice{
-		"If you repopulated Redis yourself, or the application reloads missing keys from the database, resume without loading.",
-		"A key that wasn't repopulated replaces its row the next time the application writes to it, which discards the row's values.",
-		h.command("resume --accept-empty"),
+		When:    "If you repopulated Redis yourself, or the application reloads missing keys from the database, resume without loading.",
+		Cost:    "A key that wasn't repopulated replaces its row the next time the application writes to it, which discards the row's values.",
+		Command: h.command("resume --accept-empty"),
 	}
 
 	if !h.canLoad() {
@@ -242,16 +246,21 @@ func (h halt) listChoicesAfterEmptied() []Choice {
 	}
 
 	return []Choice{
-		{"If you're unsure which keys the application has written since the data loss, start with a dry run.", changesNothing, h.command("load --dry-run")},
 		{
-			"If the application increments counters or updates individual fields, restore Redis from the database.",
-			"For keys that have a row, this discards " + h.describeNewWrites() + ".",
-			h.command("load --prefer database"),
+			When:     "If you're unsure which keys the application has written since the data loss, start with a dry run.",
+			Cost:     changesNothing,
+			Command:  h.command("load --dry-run"),
+			IsDryRun: true,
 		},
 		{
-			"If the application always writes complete values, restore only the missing keys.",
-			"For keys that exist in Redis, this discards the database values: a counter that restarted at 1 overwrites its total.",
-			h.command("load --prefer redis"),
+			When:    "If the application increments counters or updates individual fields, restore Redis from the database.",
+			Cost:    "For keys that have a row, this discards " + h.describeNewWrites() + ".",
+			Command: h.command("load --prefer database"),
+		},
+		{
+			When:    "If the application always writes complete values, restore only the missing keys.",
+			Cost:    "For keys that exist in Redis, this discards the database values: a counter that restarted at 1 overwrites its total.",
+			Command: h.command("load --prefer redis"),
 		},
 		withoutLoad,
 	}
@@ -270,9 +279,9 @@ func (h halt) listChoicesAfterRollback() []Choice {
 	}
 
 	keepKeys := Choice{
-		"If the new writes outweigh those that Redis lost, keep the Redis values.",
-		"This discards " + h.describeLostWrites() + " from the database" + twice + ".",
-		h.command(resume),
+		When:    "If the new writes outweigh those that Redis lost, keep the Redis values.",
+		Cost:    "This discards " + h.describeLostWrites() + " from the database" + twice + ".",
+		Command: h.command(resume),
 	}
 
 	if !h.canLoad() {
@@ -281,12 +290,17 @@ func (h halt) listChoicesAfterRollback() []Choice {
 	}
 
 	return []Choice{
-		{"If you're unsure which side to keep, start with a dry run.", changesNothing, h.command("load --dry-run --prefer database")},
+		{
+			When:     "If you're unsure which side to keep, start with a dry run.",
+			Cost:     changesNothing,
+			Command:  h.command("load --dry-run --prefer database"),
+			IsDryRun: true,
+		},
 		keepKeys,
 		{
-			"If the writes that Redis lost outweigh the new ones, keep the database values.",
-			"For keys that have a row, this discards " + h.describeNewWrites() + "." + nextHalt,
-			h.command("load --prefer database"),
+			When:    "If the writes that Redis lost outweigh the new ones, keep the database values.",
+			Cost:    "For keys that have a row, this discards " + h.describeNewWrites() + "." + nextHalt,
+			Command: h.command("load --prefer database"),
 		},
 	}
 }
@@ -302,7 +316,14 @@ func (h halt) listChoicesAfterRestore() []Choice {
 	}
 
 	return []Choice{
-		{"If you have no newer copy of " + server + ", wait for any restore in progress to finish, then resume.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
-		{"If you have a newer copy, restore it. The job then resumes automatically.", "This discards " + cost + ".", ""},
+		{
+			When:    "If you have no newer copy of " + server + ", wait for any restore in progress to finish, then resume.",
+			Cost:    "This " + describeCostOfGap(h.gap) + ".",
+			Command: h.command("resume --accept-restored"),
+		},
+		{
+			When: "If you have a newer copy, restore it. The job then resumes automatically.",
+			Cost: "This discards " + cost + ".",
+		},
 	}
 }

@@ -82,15 +82,15 @@ func (s *Flush) checkParked() *State {
 	}
 
 	d := Decision{Summary: inDoubt + " during a restore and may already have been written", Choices: []Choice{{
-		"The rows don't show whether these entries were written. Retry them, unless duplicates are worse than missing data.",
-		"This discards nothing, but any that were already written are counted twice.",
-		s.origin.Command("parked retry --in-doubt"),
+		When:    "The rows don't show whether these entries were written. Retry them, unless duplicates are worse than missing data.",
+		Cost:    "This discards nothing, but any that were already written are counted twice.",
+		Command: s.origin.Command("parked retry --in-doubt"),
 	}}}
 	if causes.written == causes.inDoubt {
 		d.Choices[0] = Choice{
-			"The database has later entries, so it most likely has these too. Drop them, unless missing data is worse than duplicates.",
-			"This discards their only copy.",
-			s.origin.Command("parked drop --in-doubt"),
+			When:    "The database has later entries, so it most likely has these too. Drop them, unless missing data is worse than duplicates.",
+			Cost:    "This discards their only copy.",
+			Command: s.origin.Command("parked drop --in-doubt"),
 		}
 	}
 

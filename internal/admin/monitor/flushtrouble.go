@@ -39,11 +39,15 @@ const recreateTables = "run --migrate --adopt-database"
 
 func (s *Flush) listChoicesOfDatabase() []Choice {
 	return []Choice{
-		{"If the database URL is wrong, fix it and restart the worker.", changesWait, s.origin.Command("run")},
 		{
-			"If you moved or restored the job's database there, or the previous URL was a mistake, adopt it. Use this " + s.origin.fileOrGo("flag", "setting") + " only once, on one worker.",
-			"This discards any data that exists only in the previous database." + s.announceRestored("If the new one is missing consumed entries"),
-			s.origin.Command("run --adopt-database"),
+			When:    "If the database URL is wrong, fix it and restart the worker.",
+			Cost:    changesWait,
+			Command: s.origin.Command("run"),
+		},
+		{
+			When:    "If you moved or restored the job's database there, or the previous URL was a mistake, adopt it. Use this " + s.origin.fileOrGo("flag", "setting") + " only once, on one worker.",
+			Cost:    "This discards any data that exists only in the previous database." + s.announceRestored("If the new one is missing consumed entries"),
+			Command: s.origin.Command("run --adopt-database"),
 		},
 	}
 }
@@ -55,8 +59,15 @@ func (s *Flush) listChoicesOfTables(fallback string) []Choice {
 	}
 
 	return []Choice{
-		{"If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.", changesWait, ""},
-		{"If no restore is in progress and you have no backup, continue with new tables. Use this " + s.origin.fileOrGo("command", "setting") + " only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.origin.Command(fallback)},
+		{
+			When: "If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.",
+			Cost: changesWait,
+		},
+		{
+			When:    "If no restore is in progress and you have no backup, continue with new tables. Use this " + s.origin.fileOrGo("command", "setting") + " only once, for one worker.",
+			Cost:    cost + s.announceRestored("If any entries were consumed"),
+			Command: s.origin.Command(fallback),
+		},
 	}
 }
 

@@ -88,20 +88,25 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	}
 
 	if halt != nil {
-		return "", refuse("%s, but %s", message, f.HaltError(s, halt.Reason))
+		return "", f.haltErrorAfter(message+", but ", s, halt.Reason)
 	}
 
 	return message, nil
 }
 
-// HaltError returns the Refusal for a halted job, including its recovery options.
+// HaltError returns a [monitor.DecisionError] with the recovery options of a halted job.
 func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
-	summary := monitor.SummarizeHalt(reason, f.Job, s.Gap)
+	return f.haltErrorAfter("", s, reason)
+}
+
+// haltErrorAfter is HaltError for an action that took partial effect, which prefix describes.
+func (f *Flush) haltErrorAfter(prefix string, s flush.Status, reason flushstate.Reason) error {
+	summary := prefix + monitor.SummarizeHalt(reason, f.Job, s.Gap)
 	if reason == flushstate.RedisEmptied {
 		summary += "\n  " + monitor.CheckRedisURL
 	}
 
-	return refuse("%s", monitor.WithChoices(summary, monitor.ListChoices(reason, s, f.Command)...))
+	return &monitor.DecisionError{Message: summary, Choices: monitor.ListChoices(reason, s, f.Command)}
 }
 
 // An Acceptance specifies which kinds of data loss an operator accepts.
@@ -248,7 +253,7 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	}
 
 	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
-		return "", refuse("%s is not paused now, but %s", f.describeScope(table), f.HaltError(s, halt.Reason))
+		return "", f.haltErrorAfter(f.describeScope(table)+" is not paused now, but ", s, halt.Reason)
 	}
 
 	message, others := " was not paused", ""

@@ -114,6 +114,7 @@ func (a *App) finish(err error) int {
 
 	var file *config.Errors
 	var coded codedError
+	var decision *monitor.DecisionError
 	inJSON := a.Log != nil && a.LogFormat == "json"
 	switch {
 	case err == nil, errors.As(err, &coded) && coded.error == nil:
@@ -124,13 +125,16 @@ func (a *App) finish(err error) int {
 	case errors.As(err, &file): // each line starts with a position that editors can jump to
 		count := text.Count(len(file.List)+file.More, "error", "errors")
 		_ = Fprintf(a.Logs, errorPrefix+"%s; nothing was changed\n%s\n", count, file.Error())
-	default:
+	case errors.As(err, &decision) && isTerminal(a.Stderr):
 		message := errorPrefix + errorMessage(err)
-		if recap := monitor.RecapChoices(message); recap != "" && isTerminal(a.Stderr) {
-			message += "\n\n" + recap // don't leave only the options that discard data on screen
+		firstLine, _, _ := strings.Cut(message, "\n")
+		if recap := decision.Recap(firstLine); recap != "" {
+			message += "\n\n" + text.HidePasswords(recap) // don't leave only the options that discard data on screen
 		}
 
 		_ = Fprintf(a.Logs, "%s\n", message)
+	default:
+		_ = Fprintf(a.Logs, errorPrefix+"%s\n", errorMessage(err))
 	}
 
 	return ExitCode(err)
