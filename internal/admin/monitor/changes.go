@@ -39,20 +39,28 @@ type Event struct {
 
 // Line formats the event for display. describe formats the current holder.
 func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
-	name := text.QuoteName(e.Name)
+	if e.Event == EventNoAnswer || e.Event == EventAnswers {
+		return e.lineWithoutName(describe)
+	}
+
+	return text.QuoteName(e.Name) + " " + e.lineWithoutName(describe)
+}
+
+// lineWithoutName is Line for callers that show the lock's name separately.
+func (e *Event) lineWithoutName(describe func(lockkeeper.Holder) string) string {
 	switch e.Event {
 	case EventHeld:
-		return fmt.Sprintf("%s is held by %s, for %s", name, describe(e.now), text.Duration(text.FromSeconds(e.Holder.HeldSeconds)))
+		return fmt.Sprintf("is held by %s, for %s", describe(e.now), text.Duration(text.FromSeconds(e.Holder.HeldSeconds)))
 	case EventTaken:
-		return fmt.Sprintf("%s was acquired by %s", name, describe(e.now))
+		return "was acquired by " + describe(e.now)
 	case EventReleased:
-		return fmt.Sprintf("%s was released by %s", name, HolderName(e.then))
+		return "was released by " + HolderName(e.then)
 	case EventHandedOver:
-		return fmt.Sprintf("%s was handed off from %s to %s", name, HolderName(e.then), describe(e.now))
+		return fmt.Sprintf("was handed off from %s to %s", HolderName(e.then), describe(e.now))
 	case EventLost:
-		lost := fmt.Sprintf("%s was lost by %s, which did not renew it", name, HolderName(e.then))
+		lost := fmt.Sprintf("was lost by %s, which did not renew it", HolderName(e.then))
 		if IsTicket(e.then) {
-			lost = fmt.Sprintf("%s was lost by %s, which was not adopted in time", name, HolderLabel(e.then))
+			lost = fmt.Sprintf("was lost by %s, which was not adopted in time", HolderLabel(e.then))
 		}
 
 		if e.Holder != nil {
@@ -62,10 +70,10 @@ func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 		return lost
 	case EventGone:
 		if IsSharer(e.then) {
-			return fmt.Sprintf("%s is no longer held by %s", name, HolderName(e.then))
+			return "is no longer held by " + HolderName(e.then)
 		}
 
-		return fmt.Sprintf("%s is free; last held by %s", name, HolderName(e.then))
+		return "is free; last held by " + HolderName(e.then)
 	case EventNoAnswer:
 		return e.Error
 	}

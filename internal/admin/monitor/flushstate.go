@@ -180,7 +180,7 @@ func (s *Flush) checkCaptureGap() *State {
 	return &State{Name: StateScanning, Text: "a scan is needed to find missed changes: " + text.Line(w.Follow.Gap)}
 }
 
-// Following describes how the active worker detects changes, or returns "" if no mapping uses follow.
+// Following describes the method by which the active worker detects changes, or returns "" if no mapping uses follow.
 func (s *Flush) Following() string {
 	w := s.Worker()
 	if w == nil || w.Follow == nil {
@@ -190,14 +190,14 @@ func (s *Flush) Following() string {
 	since, gap := text.Duration(max(0, s.At.Sub(w.Follow.GapSince))), text.Line(w.Follow.Gap)
 	switch {
 	case w.Follow.Method == flush.FollowsByScan:
-		return fmt.Sprintf("by scanning only, for the last %s: %s", since, gap)
+		return fmt.Sprintf("scanning only, for the last %s: %s", since, gap)
 	case gap != "":
-		return fmt.Sprintf("by %s; a scan will find changes missed in the last %s: %s", w.Follow.Method, since, gap)
+		return fmt.Sprintf("%s; a scan will find changes missed in the last %s: %s", w.Follow.Method, since, gap)
 	case w.Follow.Unheard != "":
-		return "by " + w.Follow.Method + "; " + text.Line(w.Follow.Unheard)
+		return w.Follow.Method + "; " + text.Line(w.Follow.Unheard)
 	}
 
-	return "by " + w.Follow.Method + ", no changes missed"
+	return w.Follow.Method + ", no changes missed"
 }
 
 // checkStrandedKeys returns a state for dirty keys that no mapping in the caller's config file would flush. The check

@@ -72,17 +72,17 @@ func TestStatesReflectChangeCaptureGaps(t *testing.T) {
 		"no gap": {
 			follow:        flush.FollowState{Method: "tracking"},
 			wantState:     "OK: all changes reported by Redis are flushed",
-			wantFollowing: "by tracking, no changes missed",
+			wantFollowing: "tracking, no changes missed",
 		},
 		"fallback to scanning": {
 			follow:        flush.FollowState{Method: flush.FollowsByScan, Gap: "no right", GapSince: now.Add(-9 * time.Second)},
 			wantState:     "OK: everything is flushed, as of the scan 2.0s ago",
-			wantFollowing: "by scanning only, for the last 9.0s: no right",
+			wantFollowing: "scanning only, for the last 9.0s: no right",
 		},
 		"gap since the last scan": {
 			follow:        flush.FollowState{Method: "tracking", Gap: "EOF", GapSince: now.Add(-time.Second)},
 			wantState:     "SCANNING: a scan is needed to find missed changes: EOF",
-			wantFollowing: "by tracking; a scan will find changes missed in the last 1.0s: EOF",
+			wantFollowing: "tracking; a scan will find changes missed in the last 1.0s: EOF",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

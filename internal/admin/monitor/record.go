@@ -181,7 +181,7 @@ func (r *record) updateLocks(o *Overview) {
 		}
 
 		if !isOfJob(e.Name) {
-			change.Text = strings.TrimPrefix(e.Line(HolderName), text.QuoteName(e.Name)+" ")
+			change.Text = e.lineWithoutName(HolderName)
 			r.add(change)
 		}
 	}

@@ -22,9 +22,9 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"schedulePath": schedulePath, "jobPath": jobPath, "flushPath": flushPath,
 	"name": text.QuoteName, "line": text.Line, "count": text.Count, "thousands": text.Thousands, "rate": rate,
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
-	"moment": moment, "local": local, "activity": activity, "inUTC": inUTC, "stamp": stamp, "until": until,
+	"moment": moment, "local": local, "activity": activity, "inUTC": inUTC, "stamp": stamp, "untilNext": untilNext,
 	"someLocks": someLocks, "firstHolders": firstHolders, "someChanges": someChanges, "output": output, "rows": rows,
-	"in": in, "nextIn": nextIn, "when": when, "trim": strings.TrimPrefix, "noOutput": monitor.ExplainNoOutput,
+	"in": in, "nextIn": nextIn, "when": when, "noOutput": monitor.ExplainNoOutput,
 	"took": took, "lastRun": func(j schedule.JobStatus) *schedule.Run { return j.LastRun() },
 }).ParseFS(files, "templates/*.html"))
 
@@ -155,18 +155,25 @@ func inUTC(t time.Time) string {
 // stamp formats a recent time without its date, for comparison with logs.
 func stamp(t time.Time) string { return t.UTC().Format("15:04:05 UTC") }
 
-func until(t, now time.Time) string {
-	if t.Sub(now) < 50*time.Millisecond {
-		return "now"
+// isDue reports whether t has passed, or is too close for a countdown.
+func isDue(t, now time.Time) bool { return t.Sub(now) < 50*time.Millisecond }
+
+// untilNext formats the time until a job next runs, as in "5m". A tick that is due waits for the current run.
+func untilNext(s *monitor.Schedule, j schedule.JobStatus) string {
+	switch {
+	case !isDue(j.Next, s.At):
+		return span(j.Next.Sub(s.At))
+	case j.Current() != nil:
+		return "after the current run"
 	}
 
-	return span(t.Sub(now))
+	return "now"
 }
 
-// nextIn describes when a job next runs, as in "in 5m". A tick that is due waits for the current run.
+// nextIn is like untilNext, but returns a phrase such as "in 5m".
 func nextIn(s *monitor.Schedule, j schedule.JobStatus) string {
-	if j.Current() != nil && until(j.Next, s.At) == "now" {
-		return "after the current run"
+	if isDue(j.Next, s.At) {
+		return untilNext(s, j)
 	}
 
 	return in(j.Next, s.At)
@@ -180,13 +187,13 @@ func when(j schedule.JobStatus) string {
 	return zeroUnits.ReplaceAllString(cmp.Or(j.Words, j.When), "$1")
 }
 
-// in is like until, but returns a phrase such as "in 5m".
+// in describes when t is, as in "in 5m" or "now".
 func in(t, now time.Time) string {
-	if left := until(t, now); left != "now" {
-		return "in " + left
+	if isDue(t, now) {
+		return "now"
 	}
 
-	return "now"
+	return "in " + span(t.Sub(now))
 }
 
 // maxListed is how many locks, changes and actions the home page shows.
