@@ -1,5 +1,11 @@
 package monitor
 
+import (
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
 // A Fix suggests what to do about a state. The zero value suggests nothing. In JSON, it is a string.
 type Fix struct {
 	Advice      string // ends with the word or colon that introduces Command, if there is one
@@ -33,6 +39,25 @@ func (f Fix) commandLine() string {
 	}
 
 	return f.Command + " # in Go: " + f.InGo
+}
+
+// lines formats the fix for a terminal. Each command is on its own line for easy copying.
+func (f Fix) lines() []string {
+	advice := text.Line(f.Advice)
+	if f.Command == "" {
+		return []string{advice}
+	}
+
+	lines := []string{strings.TrimSuffix(advice, ":") + ":", "  " + text.Line(f.Command)}
+	if f.InGo != "" {
+		lines = append(lines, "  # in Go: "+text.Line(f.InGo))
+	}
+
+	if f.Alternative != nil {
+		lines = append(lines, f.Alternative.lines()...)
+	}
+
+	return lines
 }
 
 // MarshalText returns the same text as String.

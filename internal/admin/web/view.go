@@ -78,12 +78,12 @@ func summaryOf(s monitor.State) string {
 
 // doOf returns a state's suggested fix, unless it would be redundant: the page already shows the referenced details,
 // a linked page shows the fix itself, and a decision lists recovery options instead.
-func doOf(s monitor.State) string {
-	if s.Do.IsReference || linkOf(s) != "" || s.Decision != nil {
-		return ""
+func doOf(s monitor.State) *monitor.Fix {
+	if s.Do.Advice == "" || s.Do.IsReference || linkOf(s) != "" || s.Decision != nil {
+		return nil
 	}
 
-	return s.Do.String()
+	return &s.Do
 }
 
 // span formats a duration using its two largest units.

@@ -60,7 +60,7 @@ var fieldLabel = regexp.MustCompile(`^ *\S+(?: \S+){0,2}  +`)
 //
 //   - Prose keeps its indentation, and a command that it suggests gets a line to itself.
 //   - In "label  value", the value wraps within its column.
-//   - An indented command stays whole, as does any line that is indented by four or more spaces.
+//   - An indented command or shell comment stays whole, as does any line that is indented by four or more spaces.
 func (l Layout) Fit(lines ...string) (fitted []string) {
 	for line := range strings.SplitSeq(strings.Join(lines, "\n"), "\n") {
 		fitted = append(fitted, l.fitLine(text.Line(line))...)
@@ -75,7 +75,8 @@ func (l Layout) fitLine(line string) []string {
 	}
 
 	indent, body := cutIndent(line)
-	isCode := len(indent) >= len(codeIndent) || indent != "" && commandLength(body) > 0
+	isShell := indent != "" && (commandLength(body) > 0 || strings.HasPrefix(body, "# "))
+	isCode := isShell || len(indent) >= len(codeIndent)
 	isAligned := strings.Contains(body, columnGap) && l.fits(line)
 	if isCode || isAligned {
 		return []string{line}
