@@ -22,7 +22,6 @@ type recheckedBoard struct {
 	*flushtest.Env
 	worker    *flushtest.Worker
 	committed atomic.Int64 // rows reported to Trace.Committed
-	missing   atomic.Int64 // Stats.Missing
 }
 
 func startRecheckedBoard(t *testing.T, rdb redis.UniversalClient, missing flush.Missing) *recheckedBoard {
@@ -33,7 +32,6 @@ func startRecheckedBoard(t *testing.T, rdb redis.UniversalClient, missing flush.
 	})}
 	board.Config.Batch = boardPlayers / 3
 	board.Config.Trace.Committed = func(rows []flush.Row) { board.committed.Add(int64(len(rows))) }
-	board.Config.Trace.Wrote = func(stats flush.Stats) { board.missing.Add(int64(stats.Missing)) }
 	board.fill()
 	board.worker = board.StartWorker("first", board.Sink, nil)
 	board.waitForPlayers(boardPlayers)
@@ -111,7 +109,7 @@ func TestRecheckRewritesRecreatedKey(t *testing.T) {
 
 	board.Do("DEL", "board")
 	board.Exec("DELETE FROM scores")
-	board.WaitFor("the worker finds the key missing", func() bool { return board.missing.Load() > 0 })
+	board.WaitForDigestReset("scores", "board")
 	board.fill()
 
 	board.waitForPlayers(boardPlayers)

@@ -74,3 +74,12 @@ func (env *Env) AssertReply(want string, args ...any) {
 		env.T.Errorf("%v: got %q, want %q", args, got, want)
 	}
 }
+
+// WaitForDigestReset waits until a scan or change capture has found that a flushed Redis key is gone.
+func (env *Env) WaitForDigestReset(table, key string) {
+	env.T.Helper()
+	env.WaitFor("the digest of "+key+" is reset", func() bool {
+		digest := env.Do("HMGET", env.Keys().Digests(table), key).([]any)[0]
+		return digest == nil || digest == "kept"
+	})
+}

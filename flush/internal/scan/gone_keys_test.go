@@ -40,3 +40,51 @@ func TestDeletedKeyWithInvalidIDStaysUnparked(t *testing.T) {
 		})
 	}
 }
+
+// A mark takes memory, so on a full server, one for each evicted key would evict all the others.
+func TestGoneKeyGetsNoMarkAndIsWrittenAgainIfItReturns(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ follows, restarts bool }{
+		"scan":                     {},
+		"follow":                   {follows: true},
+		"follow, during a restart": {follows: true, restarts: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+				Name: "likes", Keys: "likes:{post}", Source: flush.Sets, Each: &flush.Each{},
+				Follow: tt.follows, Scan: time.Hour, Repeatable: true,
+				Values: flushtest.Columns("post int64", "member int64"),
+				SQL:    []string{"INSERT INTO likes VALUES (:post, :member) ON CONFLICT DO NOTHING"},
+			})
+			env.Exec("CREATE TABLE likes (post INTEGER, member INTEGER, PRIMARY KEY (post, member))")
+			env.Do("SADD", "likes:7", 1, 2)
+			worker := env.StartWorker("first", env.Sink, nil)
+			env.WaitForRows("SELECT count(*) FROM likes", "2")
+			env.WaitFor("the worker has reported", func() bool { return len(env.ReadStatus().Members) > 0 })
+			env.WaitForScans()
+			env.WaitForStatus("the key is flushed", flushtest.IsFlushed)
+			lastVersion := env.Do("GET", env.Keys().Clock)
+
+			env.Do("DEL", "likes:7")
+			env.Exec("DELETE FROM likes")
+			if !tt.follows {
+				env.WaitForScans()
+			}
+			env.WaitForDigestReset("likes", "likes:7")
+			assert.Equal(t, env.Do("GET", env.Keys().Clock), lastVersion, "the version of the latest mark")
+
+			if tt.restarts {
+				worker.Stop()
+			}
+			env.Do("SADD", "likes:7", 1, 2)
+			if tt.restarts {
+				env.StartWorker("second", env.Sink, nil)
+			}
+			if !tt.follows {
+				env.WaitForScans()
+			}
+			env.WaitForRows("SELECT count(*) FROM likes", "2")
+		})
+	}
+}
