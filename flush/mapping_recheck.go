@@ -2,6 +2,8 @@ package flush
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -20,18 +22,31 @@ func (m *Mapping) checkRecheck(errs *problems) {
 
 // setRechecks decides where Mapping.Recheck takes effect, for both the worker and the warnings.
 func setRechecks(routes route.Routes, mappings []Mapping) {
+	deleters := routes.Filter(func(r *route.Route) bool { return len(r.DeletedTables()) > 0 })
 	for i, r := range routes {
 		if mappings[i].Recheck > 0 {
-			r.Recheck, r.WhyNoRecheck = effectiveRecheck(r, mappings)
+			r.Recheck, r.WhyNoRecheck = effectiveRecheck(r, deleters, mappings)
 		}
 	}
 }
 
 // effectiveRecheck returns the shortest Recheck of the mappings that share r's Redis keys, which are read together. If
 // one of them rules out partial rounds, it returns 0 and an explanation.
-func effectiveRecheck(r *route.Route, mappings []Mapping) (interval time.Duration, whyNot string) {
+func effectiveRecheck(
+	r *route.Route, deleters route.Routes, mappings []Mapping,
+) (interval time.Duration, whyNot string) {
 	if obstacle := recheckObstacle(r); obstacle != "" {
 		return 0, obstacle
+	}
+
+	// A row that is deleted and inserted again loses its values, although their entries haven't changed.
+	for _, member := range r.Family {
+		for _, deleter := range deleters {
+			if mayDeleteRowsOf(deleter, member, mappings) {
+				return 0, fmt.Sprintf("the mapping of %q can delete rows of table %s: remove recheck",
+					mappings[deleter.Rank].Keys, member.Table.Name)
+			}
+		}
 	}
 
 	interval = mappings[r.Rank].Recheck
@@ -67,4 +82,22 @@ func recheckObstacle(r *route.Route) string {
 		return "the mapping doesn't scan its Redis keys: add follow or scan"
 	}
 	return ""
+}
+
+// mayDeleteRowsOf reports whether deleter can delete rows that another mapping, r, has written.
+func mayDeleteRowsOf(deleter, r *route.Route, mappings []Mapping) bool {
+	if r.InsertsRows() && !deleter.IsCustom() {
+		return false // the worker's own statements spare the rows that other mappings insert; see findSharedRows
+	}
+	sharesTable := slices.ContainsFunc(deleter.DeletedTables(), func(name string) bool {
+		bothHaveSchema := strings.Contains(name, ".") && strings.Contains(r.Table.Name, ".")
+		if bothHaveSchema {
+			return strings.EqualFold(name, r.Table.Name)
+		}
+		return r.Table.HasName(name)
+	})
+	if !sharesTable {
+		return false
+	}
+	return !haveDifferentConstants(constantsOf(mappings[deleter.Rank].Key), constantsOf(mappings[r.Rank].Key))
 }

@@ -86,6 +86,66 @@ func TestRecheckDependsOnMappingsThatShareKeys(t *testing.T) {
 	}
 }
 
+func TestRecheckDependsOnMappingsThatDeleteRows(t *testing.T) {
+	key := []Column{{Name: "site", Type: Int64}, {Name: "id", Type: Int64}}
+	keyOfKind := func(kind string) []Column {
+		return append([]Column{{Name: "kind", Type: Int64, Constant: &kind}}, key...)
+	}
+	entries := func(table, kind string, missing Missing) Mapping {
+		return Mapping{
+			Keys: "other:{site}", Each: &Each{Name: "{id}"}, Follow: true, Missing: missing,
+			Table: table, Key: keyOfKind(kind),
+		}
+	}
+	mirror := func(m Mapping) Mapping {
+		m.Keys = "other:{site}:{id}"
+		m.Table = "app.views"
+		m.Key = key
+		m.Columns = []Column{{Name: "member", Type: Int64}}
+		return m
+	}
+	custom := func(statement string) Mapping {
+		return Mapping{Name: "other", Keys: "other:{site}", Take: true, Values: key, SQL: []string{statement}}
+	}
+
+	for name, tt := range map[string]struct {
+		other   Mapping
+		deletes bool
+	}{
+		"deleted entries":    {other: entries("app.views", "1", Delete), deletes: true},
+		"default schema":     {other: entries("Views", "1", Delete), deletes: true},
+		"kept entries":       {other: entries("app.views", "1", Keep)},
+		"another table":      {other: entries("app.likes", "1", Delete)},
+		"another schema":     {other: entries("archive.views", "1", Delete)},
+		"another constant":   {other: entries("app.views", "2", Delete)},
+		"kept keys":          {other: mirror(Mapping{Follow: true})},
+		"deleted keys":       {other: mirror(Mapping{Follow: true, Missing: Delete}), deletes: true},
+		"deletes by a scan":  {other: mirror(Mapping{Scan: time.Hour, ScanDeletes: 1}), deletes: true},
+		"deletes by a mark":  {other: mirror(Mapping{}), deletes: true},
+		"mirror of a set":    {other: mirror(Mapping{Follow: true, Source: Sets}), deletes: true},
+		"DELETE":             {other: custom(`delete from "views" where site = :site and id = :id`), deletes: true},
+		"REPLACE":            {other: custom("REPLACE INTO views VALUES (:site, :id)"), deletes: true},
+		"INSERT":             {other: custom("INSERT INTO views VALUES (:site, :id)")},
+		"DELETE from others": {other: custom("DELETE FROM likes WHERE :id IN (SELECT :site FROM views)")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			updater := recheckedHash("app.views")
+			updater.Write = Update
+			updater.Key = keyOfKind("1")
+			mappings := []Mapping{updater, tt.other}
+
+			if !tt.deletes {
+				assertRecheck(t, mappings, time.Hour, "")
+				return
+			}
+			const warning = "can delete rows of table app.views"
+			assertRecheck(t, mappings, 0, warning)
+			sharesKeys := recheckedHash("clicks")
+			assertRecheck(t, append([]Mapping{sharesKeys}, mappings...), 0, warning)
+		})
+	}
+}
+
 func TestCheckRejectsInvalidRecheck(t *testing.T) {
 	for name, edit := range map[string]func(m *Mapping){
 		"take":     func(m *Mapping) { m.Take = true },
