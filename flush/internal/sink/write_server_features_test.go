@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // With this setting, locking a row that has changed since the transaction's first read fails with error 1020:
@@ -109,6 +111,7 @@ func TestTransactionTimeoutSplitsAFixedBatch(t *testing.T) {
 
 // lib/pq 1.10.9 replaces every FATAL error, including transaction_timeout's, with driver.ErrBadConn: see its error.go.
 func TestSlowTransactionThatLosesItsConnectionIsSplit(t *testing.T) {
+	testcost.Long(t, "each lost connection takes a second")
 	t.Parallel()
 	slow := flush.Mapping{
 		Keys: "log", Source: flush.Lists, Take: true, Name: "slow", Values: flushtest.Columns("n int64 value"),
@@ -127,11 +130,68 @@ func TestSlowTransactionThatLosesItsConnectionIsSplit(t *testing.T) {
 	env.DoMany(16, func(int) []any { return []any{"RPUSH", "log", 1} })
 	session := env.NewSession()
 
-	_, err := session.Pass(t.Context())
-	assert.ErrorIs(t, err, driver.ErrBadConn)
+	for range 2 {
+		_, err := session.Pass(t.Context())
+		assert.ErrorIs(t, err, driver.ErrBadConn)
+	}
 	env.RunPassWith(session)
 
 	env.AssertRows("SELECT sum(n) FROM slow", "16")
+}
+
+func TestFailoverKeepsAFixedBatch(t *testing.T) {
+	testcost.Long(t, "each lost connection takes a second")
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		entries, losses int // in each failover
+		readOnly        bool
+	}{
+		"one lost connection": {entries: 4, losses: 1},
+		"a single entry":      {entries: 1, losses: 2},
+		"a read-only server":  {entries: 4, losses: 2, readOnly: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var isFailingOver bool
+			var lastSize int
+			distant := flush.Mapping{
+				Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: flushtest.Columns("n int64 value"),
+				Func: func(ctx context.Context, tx *sql.Tx, entries []flush.Entry) error {
+					lastSize = len(entries)
+					time.Sleep(time.Second)
+					if !isFailingOver {
+						return nil
+					}
+					if !tt.readOnly {
+						return driver.ErrBadConn
+					}
+					// Like go-sql-driver/mysql with rejectReadOnly, but without reconfiguring a shared server.
+					_, err := tx.ExecContext(ctx, "SET TRANSACTION READ ONLY; CREATE TABLE refused ()")
+					return errors.Join(err, driver.ErrBadConn)
+				},
+			}
+			env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t), distant)
+			env.Config.Batch = 100
+			session := env.NewSession()
+			push := func(int) []any { return []any{"RPUSH", "log", 1} }
+
+			const failovers, backlog = 2, 8
+			for range failovers {
+				env.DoMany(tt.entries, push)
+				isFailingOver = true
+				for range tt.losses {
+					_, err := session.Pass(t.Context())
+					assert.ErrorIs(t, err, driver.ErrBadConn)
+				}
+				isFailingOver = false
+				env.RunPassWith(session)
+			}
+			env.DoMany(backlog, push)
+			env.RunPassWith(session)
+
+			assert.Equal(t, lastSize, backlog)
+		})
+	}
 }
 
 // The catalog lists a named ROW END column in each unique index: https://mariadb.com/kb/en/system-versioned-tables/

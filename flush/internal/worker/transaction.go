@@ -2,6 +2,8 @@ package worker
 
 import (
 	"context"
+	"database/sql/driver"
+	"errors"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -22,6 +24,14 @@ type txResult struct {
 	transaction
 	took time.Duration
 	err  error
+}
+
+// mayBeServerTimeout reports whether the transaction may have lost its connection because it had too many changes.
+// That is all that lib/pq reports of PostgreSQL's transaction_timeout. A quick failure doesn't count, because the sizer
+// keeps later transactions well below the duration of a timeout.
+func (tx txResult) mayBeServerTimeout() bool {
+	isUnexplained := errors.Is(tx.err, driver.ErrBadConn) && !sink.HasKnownCause(tx.err)
+	return isUnexplained && tx.took >= time.Second && len(tx.changes) > 1
 }
 
 // limitsFor returns the limits of a transaction.
