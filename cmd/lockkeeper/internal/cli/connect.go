@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -155,7 +156,7 @@ func (a *App) Connect() (*Server, error) {
 // universalOptions returns the options for a Sentinel or cluster client.
 func (s *Server) universalOptions() *redis.UniversalOptions {
 	o := s.server
-	return &redis.UniversalOptions{
+	universal := &redis.UniversalOptions{
 		Addrs: s.hosts, MasterName: s.primary,
 		Username: o.Username, Password: o.Password, CredentialsProvider: o.CredentialsProvider, DB: o.DB, TLSConfig: o.TLSConfig,
 		ClientName: o.ClientName, Protocol: o.Protocol, DisableIdentity: o.DisableIdentity,
@@ -164,6 +165,14 @@ func (s *Server) universalOptions() *redis.UniversalOptions {
 		PoolSize: o.PoolSize, PoolFIFO: o.PoolFIFO, PoolTimeout: o.PoolTimeout, MaxIdleConns: o.MaxIdleConns, MaxActiveConns: o.MaxActiveConns,
 		ConnMaxIdleTime: o.ConnMaxIdleTime, ConnMaxLifetime: o.ConnMaxLifetime, ConnMaxLifetimeJitter: o.ConnMaxLifetimeJitter,
 	}
+
+	// The oldest supported go-redis lacks this option.
+	const authEmptyPassword = "AuthEmptyPassword"
+	if field := reflect.ValueOf(universal).Elem().FieldByName(authEmptyPassword); field.IsValid() {
+		field.Set(reflect.ValueOf(o).Elem().FieldByName(authEmptyPassword))
+	}
+
+	return universal
 }
 
 // newClusterClient creates a Redis Cluster client. go-redis has no cluster option for Valkey 9's numbered databases, so

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -45,4 +46,31 @@ func TestReadTimeoutReachesTheSentinels(t *testing.T) {
 	assert.ErrorContains(t, s.Redis.Ping(t.Context()).Err(), "unknown command")
 	err := s.AskSentinel(slow.Addr(), func(c *redis.SentinelClient) error { return c.Ping(t.Context()).Err() })
 	assert.NoError(t, err)
+}
+
+// Without this option, go-redis ignores a user that has no password: see AuthEmptyPassword in its options.go.
+func TestAuthEmptyPasswordSelectsTheUser(t *testing.T) {
+	t.Parallel()
+	const query = "?auth_empty_password=true&read_timeout=1m"
+	if _, err := redis.ParseURL("redis://host" + query); err != nil {
+		t.Skip("this go-redis lacks auth_empty_password")
+	}
+	group := redistest.StartSentinel(t)
+	node := redistest.StartCluster(t, 1, 0)[0]
+	for _, server := range []*redistest.Server{group.Primary(), node} {
+		server.Do(t, "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all")
+	}
+
+	for name, url := range map[string]string{
+		"one server": "redis://app@" + group.Primary().Addr(),
+		"Sentinel":   fmt.Sprintf("redis-sentinel://app@%s/%s", group.Addrs()[0], group.Name),
+		"cluster":    "redis-cluster://app@" + node.Addr(),
+	} {
+		t.Run(name, func(t *testing.T) {
+			user, err := connectTo(t, url+query).Redis.Do(t.Context(), "ACL", "WHOAMI").Text()
+
+			assert.NoError(t, err)
+			assert.Equal(t, user, "app")
+		})
+	}
 }
