@@ -33,7 +33,7 @@ func BenchmarkEvalSha(b *testing.B) {
 			return err
 		})
 	})
-	other := New(unknownClient{rdb})
+	other := New(embeddingClient{rdb})
 	b.Run("Conn that may leave", func(b *testing.B) {
 		measure(b, func() error {
 			_, err := other.EvalSha(b.Context(), sha, keys, args)

@@ -43,6 +43,7 @@ func (c *Conn) breakerOf(server *redis.Client) *breaker.Breaker {
 }
 
 // serverOf returns the client for the server that owns key, or nil if that is unknown. It does not contact Redis.
+// The server is never known for a wrapper, which may rewrite the key.
 func (c *Conn) serverOf(key string) (server *redis.Client) {
 	switch rdb := c.rdb.(type) {
 	case *redis.Client:
@@ -174,13 +175,13 @@ func (c *Conn) pingOnce(ctx context.Context, key string) error {
 	return err
 }
 
-// processPing sends a ping directly to its server, because cluster and ring clients ignore the deadline.
-func (c *Conn) processPing(ctx context.Context, r *request) error {
-	if server := c.serverOf(r.key); server != nil && !c.OneServer() {
-		return withDeadlinesIfAllowed(server).Process(ctx, r)
+// pingSender returns a client for the server of key if possible, because cluster and ring clients ignore the deadline.
+func (c *Conn) pingSender(key string) redis.UniversalClient {
+	if server := c.serverOf(key); server != nil && !c.OneServer() {
+		return withDeadlinesIfAllowed(server)
 	}
 
-	return c.sender.Process(ctx, r)
+	return c.sender
 }
 
 // addPoolHint adds advice to the error of a timed-out or unsent request if the pool is exhausted.

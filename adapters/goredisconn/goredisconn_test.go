@@ -96,14 +96,14 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// unknownClient is a client of a type that New doesn't know.
-type unknownClient struct{ redis.UniversalClient }
+// An embeddingClient stands for an application's own client type.
+type embeddingClient struct{ redis.UniversalClient }
 
-func TestSuiteUnknownClient(t *testing.T) {
+func TestSuiteWrappedClient(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other clients")
 	redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
-		return newUnpinged(unknownClient{connect(t, options(to))})
+		return newUnpinged(embeddingClient{connect(t, options(to))})
 	})
 }
 
