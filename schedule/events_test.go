@@ -96,6 +96,8 @@ func testEvents(t *testing.T, semaphore Semaphore) {
 		{name: "snapshot has the first of three triggered runs",
 			steps: steps{1: setRunSeconds(5), 5: triggerJob, 7: saveSnapshot, 15: triggerJob, 25: triggerJob, 35: loadSnapshot},
 			want:  "run ok | run ok | run ok | " + succeeded},
+		{name: "snapshot has a trigger that was canceled",
+			steps: steps{65: triggerJob, 66: saveSnapshot, 70: cancelTrigger, 100: loadSnapshot}, want: succeeded},
 		{name: "snapshot lacks a pause",
 			steps: steps{20: saveSnapshot, 31: pauseJob, 32: loadSnapshot, 100: resumeJob}, want: "run ok"},
 		{name: "snapshot has an ended pause",

@@ -43,6 +43,7 @@ func (m *memory) learn(st jobstore.State) {
 	defer m.mu.Unlock()
 
 	m.known.Started = st.Started
+	m.known.CanceledTrigger = max(m.known.CanceledTrigger, st.CanceledTrigger)
 	m.reported = cmp.Or(st.Reported, m.reported)
 	m.known.Running = nil
 	if run := st.Running; run != nil && run.Kind == jobstore.Tick && run.Number <= st.DoneUntil && st.NowMicros/1000-st.Started >= watchAfter.Milliseconds() {

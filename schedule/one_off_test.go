@@ -37,6 +37,7 @@ func TestOneOffJobEvents(t *testing.T) {
 		{name: "triggered early", steps: steps{0: start, 10: triggerJob}, want: "run ok | run ok"},
 		{name: "crash during a later trigger", steps: steps{0: start, 90: triggerJob, 95: killBusy}, want: "run ok | run ALERT"},
 		{name: "moved into the future", steps: steps{0: start, 90: moveTo(2 * time.Minute)}, want: "run ok | run ok"},
+		{name: "moved while paused", steps: steps{0: start, 10: pauseJob, 50: moveTo(2 * time.Minute), 70: resumeJob}, want: succeeded},
 		{name: "moved into the past", steps: steps{0: start, 50: moveTo(40 * time.Second)}, wantMissed: true, wantLog: "time had passed"},
 
 		{name: "added late", steps: steps{62: start}, wantMissed: true, wantLog: "time had passed"},

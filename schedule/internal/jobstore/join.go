@@ -30,11 +30,12 @@ const maxAlive = 10 * time.Second
 
 // Known is the state that a scheduler last saw. Join uses it to repair the job after Redis has lost data.
 type Known struct {
-	Done           cron.ZonedTick // the last done tick; Local is 0 if the job has no time zone
-	Started        int64          // see State
-	PauseChange    PauseChange
-	Running        *Run  // that tick's run, if it was still in progress
-	ClaimedTrigger int64 // the RunName.Number of the last claimed trigger
+	Done            cron.ZonedTick // the last done tick; Local is 0 if the job has no time zone
+	Started         int64          // see State
+	PauseChange     PauseChange
+	Running         *Run  // that tick's run, if it was still in progress
+	ClaimedTrigger  int64 // the RunName.Number of the last claimed trigger
+	CanceledTrigger int64 // see State
 }
 
 // Join registers a job if it is new, restores any state that Redis has lost, and returns the result.
@@ -95,7 +96,7 @@ func (s *Store) join(ctx context.Context, via *batcher, job string, j Join) (Sta
 		digits(j.Known.Done.Last), millis(j.RecoveryWindow), j.ZonedTick.String(), knownZonedTick, digits(j.Known.Started),
 		j.Known.PauseChange.field, j.Known.PauseChange.pause,
 		digits(j.Known.ClaimedTrigger), formatRunning(j.Known.Running),
-		j.Alive.ID, millis(min(j.Alive.For, maxAlive)))
+		j.Alive.ID, millis(min(j.Alive.For, maxAlive)), digits(j.Known.CanceledTrigger))
 	if err != nil {
 		return State{}, err
 	}

@@ -29,6 +29,8 @@ type State struct {
 	Retry     Retry
 	Stoppable lockkeeper.Fence // identifies the last attempt whose scheduler supports stop requests
 
+	CanceledTrigger int64 // the RunName.Number of the last trigger that an operator canceled
+
 	PauseChange   PauseChange
 	PauseRestored bool // this Join restored a pause or resume that Redis had lost
 
@@ -153,6 +155,10 @@ func parseState(now, fields any) State {
 
 	if text, ok := m["trigger"]; ok {
 		st.Request = parseRequest(text)
+	}
+
+	if id, _, ok := strings.Cut(m["canceled"], " "); ok {
+		st.CanceledTrigger = number(id)
 	}
 
 	if fence, at, ok := strings.Cut(m["retry"], " "); ok {

@@ -25,6 +25,7 @@ local claimedTrigger   = ARGV[11]          -- the ID of the last trigger that th
 local knownRun         = ARGV[12]          -- 'run' if the known tick was still running, or ''
 local aliveAttemptId   = ARGV[13]          -- STARTED_US of the attempt that the caller is running, or ''
 local aliveForMs       = ARGV[14]
+local canceledTrigger  = ARGV[15]          -- the ID of the last trigger that the caller saw canceled
 -- include: numbers.lua
 -- include: state.lua
 -- include: pausing.lua
@@ -126,8 +127,9 @@ elseif knownSwitchIsPause and not isPaused and isRedisBehind then
   resumeJob(stateKey, math.floor(storedSwitchUs / 1000))
 end
 
--- 5. A snapshot can bring back a trigger ('NUMBER JSON') that has already run.
-if string.match(stored.trigger or '', '^%d+') == claimedTrigger then
+-- 5. A snapshot can bring back a trigger ('NUMBER JSON') that has already run, or was canceled.
+local pendingTrigger = string.match(stored.trigger or '', '^%d+')
+if pendingTrigger == claimedTrigger or pendingTrigger == canceledTrigger then
   redis.call('HDEL', stateKey, 'trigger')
 end
 

@@ -28,6 +28,7 @@
 --   pause      JSON                          present while the job is paused
 --   switched   US paused|resumed             the last pause or resume
 --   trigger    NUMBER JSON                   a manual run that hasn't been claimed
+--   canceled   NUMBER JSON                   the last trigger that an operator canceled
 --   stop       KIND NUMBER US JSON\nNOTE     a request to stop that run; NOTE goes into the history
 --   stoppable  FENCE                         the last attempt whose scheduler watches 'stop'
 --
