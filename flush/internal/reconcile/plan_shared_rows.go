@@ -57,7 +57,8 @@ func (p *planner) planSharedUpdate(change *batch.Change, id string, stored [][]a
 	}
 
 	// Unlike flushWouldAlter, IsSameRow also compares the columns that get the current time.
-	if !altersValues && dialect.IsSameRow(before, after) {
+	workerIgnoresClock := change.WithoutClock != nil
+	if !altersValues && (workerIgnoresClock || dialect.IsSameRow(before, after)) {
 		p.tableOf(change).Same++
 		return
 	}
