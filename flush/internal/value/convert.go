@@ -59,7 +59,10 @@ func (t Type) explainValue(s string, r Rules, cause error) error {
 		return cause // the type itself is invalid, so no advice about the value would help
 	}
 	if err := RefuseSerialized(s); err != nil {
-		return err
+		if r.IsKey || r.IsMerged || isJava(s) {
+			return err
+		}
+		return fmt.Errorf("%w, %s", err, orAsBytes)
 	}
 	return fmt.Errorf("%w: %s", cause, t.hintValue(s, r))
 }

@@ -30,16 +30,22 @@ func RefuseSerialized(s string) error {
 	if format == "" {
 		return nil
 	}
-	return fmt.Errorf(
-		"%s is %s: have the application write text or JSON, or store it undecoded with the type bytes",
-		quote(s), format)
+	if isJava(s) {
+		return fmt.Errorf("%s is %s: have the application write text or JSON "+
+			"(in Spring, set the RedisTemplate's key, value, hash key and hash value serializers, "+
+			"for example to StringRedisSerializer)", quote(s), format)
+	}
+	return fmt.Errorf("%s is %s: have the application write text or JSON", quote(s), format)
 }
+
+// orAsBytes is the alternative for a value that is only stored. It is no use for one that is matched or merged.
+const orAsBytes = "or store it undecoded in a binary column with the type bytes"
 
 // RefuseAsText rejects serialized values that a text column would mistake for plain text. PHP arrays and objects are
 // allowed, because applications store them in text columns on purpose.
 func RefuseAsText(s string) error {
 	if isMarshal(s) || (isSerializedByPHP(s) && !isPHPArrayOrObject(s)) {
-		return fmt.Errorf("%w, or in a text column with serialized: keep", RefuseSerialized(s))
+		return fmt.Errorf("%w, %s, or in a text column with serialized: keep", RefuseSerialized(s), orAsBytes)
 	}
 	return nil
 }

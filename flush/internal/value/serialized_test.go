@@ -33,3 +33,10 @@ func TestRubyAndPHPSerializationIsDetected(t *testing.T) {
 		}
 	}
 }
+
+func TestJavaSerializationErrorNamesTheSerializer(t *testing.T) {
+	_, err := Type{Kind: Text}.Convert("\xac\xed\x00\x05t\x00\x04home", Rules{})
+
+	assert.ErrorContains(t, err, "StringRedisSerializer")
+	assert.NotContains(t, fmt.Sprint(err), "type bytes")
+}
