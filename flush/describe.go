@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A Description summarizes a mapping's effective behavior. Its messages are meant for display, and their wording
@@ -18,6 +20,8 @@ type Description struct {
 	Absent    Absent // the effective policy for missing fields
 	KeepsRows bool   // the mapping never deletes rows
 	IsPolled  bool   // the worker polls for changes every Config.Interval
+
+	Recheck time.Duration // the effective Mapping.Recheck, or 0 if it has no effect
 
 	Removes  string            // what Take removes from Redis, if anything
 	Origins  map[string]string // the source of each column's value
@@ -35,7 +39,7 @@ func Describe(mappings []Mapping) ([]Description, error) {
 	for i, r := range compileMappings(mappings) {
 		m := &mappings[i]
 		descriptions[i] = m.describe(r)
-		descriptions[i].Warnings = m.warnings(r, earlier)
+		descriptions[i].Warnings = sentencesOf(m.findings(r, earlier))
 		earlier.add(m)
 	}
 
@@ -54,6 +58,7 @@ func (m *Mapping) describe(r *route.Route) Description {
 		Absent:    cmp.Or(m.absent(), AbsentNull),
 		KeepsRows: !r.OwnsRows && !r.DeletesEntries,
 		IsPolled:  r.IsPolled && !isToldOfChanges,
+		Recheck:   r.Recheck,
 		Origins:   r.Mapper.DescribeOrigins(),
 		Removes:   r.Mapper.DescribeTaken(),
 	}
@@ -63,18 +68,23 @@ func (m *Mapping) describe(r *route.Route) Description {
 	return description
 }
 
-// warnings lists the settings that are probably unintended, on their own or together with an earlier mapping.
-func (m *Mapping) warnings(r *route.Route, earlier columnWriters) []string {
+// findings lists the settings that may be unintended, on their own or together with an earlier mapping.
+func (m *Mapping) findings(r *route.Route, earlier columnWriters) []flushstate.Finding {
 	hasSQL := len(r.SQL) > 0
-	warnings := r.Mapper.Warnings(m.replacedColumns(), hasSQL)
+	findings := r.Mapper.Warnings(m.replacedColumns(), hasSQL)
 
 	for _, name := range dialect.UnusedValues(r.SQL, m.columnNames()) {
-		warnings = append(warnings, fmt.Sprintf(
-			"no statement uses :%s: use it, or remove it unless its type is meant to select the entries", name))
+		findings = append(findings, flushstate.Finding{
+			Problem: "no statement uses :" + name,
+			Remedy:  "use it, or remove it unless its type is meant to select the entries",
+		})
 	}
 
 	if r.WhyNoRecheck != "" {
-		warnings = append(warnings, "recheck has no effect, because "+r.WhyNoRecheck)
+		findings = append(findings, flushstate.Finding{
+			IsWarning: true,
+			Problem:   "recheck has no effect, because " + r.WhyNoRecheck,
+		})
 	}
 
 	for _, other := range earlier.rivalsOf(m) {
@@ -82,12 +92,18 @@ func (m *Mapping) warnings(r *route.Route, earlier columnWriters) []string {
 		if len(contested) == 0 {
 			continue
 		}
-		warnings = append(warnings, fmt.Sprintf(
-			"the mapping of %q also sets %s, and the write order between mappings is undefined: "+
-				"if both can write the same row, use separate columns or a merge rule",
-			other.Keys, strings.Join(contested, ", ")))
+		findings = append(findings, flushstate.Finding{
+			Problem: fmt.Sprintf("the mapping of %q also sets %s, and the write order between mappings is undefined",
+				other.Keys, strings.Join(contested, ", ")),
+			Remedy: "if both can write the same row, use separate columns or a merge rule",
+		})
 	}
-	return warnings
+
+	for i := range findings {
+		findings[i].Mapping = r.Name
+		findings[i].Kind = flushstate.KindSettings
+	}
+	return findings
 }
 
 // columnWriters holds, for each column of a table, the first mapping that updates it with each merge rule. Warning about

@@ -45,6 +45,7 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { e.warnOfServers(watchCtx) })
+	watcher.Go(func() { e.warnOfRivalJobs(watchCtx) })
 	watcher.Go(func() { e.watchUnmarked(watchCtx) })
 	err = session.run(ctx, workCtx)
 	stopWatching()

@@ -19,11 +19,11 @@ func (e *Engine) warnOfSettings() {
 		m := &e.cfg.Mappings[i]
 		warnings := r.Mapper.CounterWarnings(m.replacedColumns())
 		if e.hasGivenLogger {
-			warnings = m.warnings(r, earlier)
+			warnings = m.findings(r, earlier)
 			earlier.add(m)
 		}
 		for _, warning := range warnings {
-			e.job.Log.Warn(warning, "mapping", r.Name)
+			e.job.Log.Warn(warning.String(), "mapping", r.Name)
 		}
 	}
 }

@@ -1,5 +1,15 @@
 package flushstate
 
-// UnmarkedAdvice is what the plan, the log and the status say about a mapping that seems to lack change detection.
-const UnmarkedAdvice = "Redis keys match this mapping, but the application has never marked one as dirty, " +
-	"so their changes aren't flushed: unless it will mark them, add follow: true or scan: {every: 1m} to the mapping"
+const (
+	unmarkedProblem     = "Redis keys match this mapping, but the application has never marked one as dirty"
+	unmarkedConsequence = "their changes aren't flushed"
+	unmarkedRemedy      = "unless it will mark them, add follow: true or scan: {every: 1m} to the mapping"
+)
+
+// UnmarkedAdvice is what the log and the status say about a mapping that seems to lack change detection.
+const UnmarkedAdvice = unmarkedProblem + ", so " + unmarkedConsequence + ": " + unmarkedRemedy
+
+// UnmarkedFinding returns UnmarkedAdvice as a Finding.
+func UnmarkedFinding() Finding {
+	return Finding{IsWarning: true, Problem: unmarkedProblem, Consequence: unmarkedConsequence, Remedy: unmarkedRemedy}
+}

@@ -66,14 +66,9 @@ func (rv *Reviewer) startCounterChecks(c ledger.Control) map[*route.Route]*count
 	rec := readRecord(c, rv.job.Routes)
 	for _, r := range rv.job.Routes {
 		current := Of(r)
-		reader := r.Reader()
-		hasRun := hasLostData || c.HasMatched(reader.Name, reader.Patterns) ||
-			c.HasMatched(rec.recordedName(reader), reader.Patterns)
-
 		var before Meaning
 		if theirs, hasMoved := rv.registry.findFormerConsumer(&current); hasMoved {
 			before = theirs
-			hasRun = true
 		} else if recorded, found := rec.lookup(&current); found {
 			before = *recorded
 		}
@@ -82,7 +77,7 @@ func (rv *Reviewer) startCounterChecks(c ledger.Control) map[*route.Route]*count
 		}
 
 		known := slices.Concat(before.Added, current.Added)
-		if hasRun {
+		if rv.hasConsumed(c, rec, r) {
 			known = append(known, before.Replaced...)
 		}
 		if columns := listCounterColumns(r, known); len(columns) > 0 {
@@ -90,6 +85,26 @@ func (rv *Reviewer) startCounterChecks(c ledger.Control) map[*route.Route]*count
 		}
 	}
 	return checks
+}
+
+// HasConsumed reports whether a take mapping may have consumed entries before, even under another name or in another job.
+func (rv *Reviewer) HasConsumed(ctx context.Context, c ledger.Control, r *route.Route) (bool, error) {
+	if !rv.registry.wasRead() {
+		if err := rv.registry.read(ctx, c); err != nil {
+			return false, err
+		}
+	}
+	return rv.hasConsumed(c, readRecord(c, rv.job.Routes), r), nil
+}
+
+func (rv *Reviewer) hasConsumed(c ledger.Control, rec record, r *route.Route) bool {
+	current := Of(r)
+	_, hasMoved := rv.registry.findFormerConsumer(&current)
+	hasLostData := c.IsHalted() || c.Generation() > 0
+
+	reader := r.Reader()
+	hasMatched := c.HasMatched(reader.Name, reader.Patterns) || c.HasMatched(rec.recordedName(reader), reader.Patterns)
+	return hasMoved || hasLostData || hasMatched
 }
 
 // listCounterColumns returns the columns that a mapping overwrites with what may be consumed counters.

@@ -46,6 +46,7 @@ type Job struct {
 	Ledger  *ledger.Ledger
 	Keys    ledger.Keys // the names of the ledger's Redis keys
 
+	survey *Survey  // see WithSurvey
 	warned sync.Map // the set of warnings that WarnOnce has logged
 }
 

@@ -1,56 +1,42 @@
 package job
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// maxSearch is the timeout of a keyspace search whose result is only used for advice.
-const maxSearch = 2 * time.Second
+// MaxSearch is the timeout of a keyspace search whose result is only used for advice.
+const MaxSearch = 2 * time.Second
 
-// A KeySearch is the result of looking for a mapping's Redis keys.
-type KeySearch struct {
-	HasMatch bool
-	Advice   string // without a match, names a key that differs only by a prefix or by quotes, if there is one
-	Err      error  // without a match, why the search is incomplete
+// ErrGaveUp is the cause with which LimitSearch cancels a search.
+var ErrGaveUp = errors.New("the search has reached its time limit")
+
+// LimitSearch cancels a search after limit. With a deadline, its last request would time out and look like an outage.
+func LimitSearch(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(limit, func() { cancel(ErrGaveUp) })
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
-// ExplainNoKeys returns a warning if no Redis key matches a mapping. It returns "" if a key matches, or if Redis
-// rejects the search, as it may for a job that doesn't need SCAN.
-func (j *Job) ExplainNoKeys(ctx context.Context, r *route.Route) string {
-	search := j.SearchKeys(ctx, r)
-	if search.HasMatch || search.Advice != "" {
-		return search.Advice
-	}
-
-	warning := fmt.Sprintf("no key matches %q", r.Mapper.Keys.Text)
-	if errors.Is(search.Err, context.DeadlineExceeded) {
-		warning += fmt.Sprintf(" among those scanned in %s", maxSearch)
-	} else if search.Err != nil {
-		return ""
-	}
-	warning += ": check the pattern and the database number in the Redis URL"
-	if r.Take {
-		warning += ", unless the keys have already been consumed"
-	}
-	return warning
-}
-
-// SearchKeys scans for a key that matches a mapping or nearly does, for up to maxSearch.
-func (j *Job) SearchKeys(ctx context.Context, r *route.Route) KeySearch {
-	ctx, stop := context.WithTimeout(ctx, maxSearch)
+// AdviseSimilarKey scans for up to MaxSearch, and describes a key that differs from those of a mapping only by a prefix
+// or by quotes. It returns "" if it finds none, or if a key matches.
+func (j *Job) AdviseSimilarKey(ctx context.Context, r *route.Route) string {
+	ctx, stop := context.WithTimeout(ctx, MaxSearch)
 	defer stop()
 
 	var advice string
 	foundMatch := false
-	err := j.forEachKey(ctx, route.SimilarPattern(r.Mapper.Keys), func(key string) {
+	_ = j.forEachKey(ctx, route.SimilarPattern(r.Mapper.Keys), func(key string) {
 		owner, _ := j.Routes.Match(key)
 		if owner == nil {
 			if advice == "" {
@@ -66,9 +52,9 @@ func (j *Job) SearchKeys(ctx context.Context, r *route.Route) KeySearch {
 	})
 
 	if foundMatch {
-		return KeySearch{HasMatch: true}
+		return ""
 	}
-	return KeySearch{Advice: advice, Err: cmp.Or(ctx.Err(), err)}
+	return advice
 }
 
 // FindSomeKeys returns up to limit keys of a mapping. After a second or an error, it returns those found so
@@ -78,8 +64,11 @@ func (j *Job) FindSomeKeys(ctx context.Context, r *route.Route, limit int) []str
 	if pattern.IsFixed() {
 		return []string{pattern.Key(nil)}
 	}
+	if j.survey != nil {
+		return slices.Clone(lists.Head(j.survey.Keys[r], limit))
+	}
 
-	ctx, stop := context.WithTimeout(ctx, maxSearch/2)
+	ctx, stop := context.WithTimeout(ctx, MaxSearch/2)
 	defer stop()
 
 	var keys []string

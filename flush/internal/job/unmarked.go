@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -46,7 +45,7 @@ func (j *Job) UnmarkedRoutes(ctx context.Context) (route.Routes, error) {
 // WithOnlyUnmarkedKeys returns those of the mappings that have keys in Redis, and no pending mark from the application.
 // The result is only used for advice, so it may be incomplete after an error.
 func (j *Job) WithOnlyUnmarkedKeys(ctx context.Context, routes route.Routes) route.Routes {
-	return j.withKeys(ctx, routes).Filter(func(r *route.Route) bool { return j.hasNoPendingMarks(ctx, r) })
+	return j.withKeys(ctx, routes).Filter(func(r *route.Route) bool { return j.HasNoPendingMarks(ctx, r) })
 }
 
 // withKeys returns those of the mappings for which one shared scan finds a key within a second.
@@ -54,7 +53,7 @@ func (j *Job) withKeys(ctx context.Context, routes route.Routes) route.Routes {
 	if len(routes) == 0 {
 		return nil
 	}
-	ctx, stop := limitSearch(ctx, maxSearch/2)
+	ctx, stop := LimitSearch(ctx, MaxSearch/2)
 	defer stop()
 
 	var found route.Routes
@@ -72,8 +71,9 @@ func (j *Job) withKeys(ctx context.Context, routes route.Routes) route.Routes {
 	return found
 }
 
-func (j *Job) hasNoPendingMarks(ctx context.Context, r *route.Route) bool {
-	ctx, cancel := limitSearch(ctx, maxSearch)
+// HasNoPendingMarks reports whether the mapping is known to have no unflushed mark from the application.
+func (j *Job) HasNoPendingMarks(ctx context.Context, r *route.Route) bool {
+	ctx, cancel := LimitSearch(ctx, MaxSearch)
 	defer cancel()
 
 	// Look in the order in which a mark travels, so that it can't slip past.
@@ -82,16 +82,6 @@ func (j *Job) hasNoPendingMarks(ctx context.Context, r *route.Route) bool {
 	}
 	hasMarks, err := j.Ledger.HasApplicationMarks(ctx, func(key string) bool { return j.isReadBy(r, key) })
 	return err == nil && !hasMarks
-}
-
-// limitSearch cancels a search after limit. With a deadline, its last request would time out and look like an outage.
-func limitSearch(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(limit, cancel)
-	return ctx, func() {
-		timer.Stop()
-		cancel()
-	}
 }
 
 // RecordFirstMarks clears the record of each unmarked mapping for which a page has a mark from the application. Call it

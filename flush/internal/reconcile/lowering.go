@@ -2,30 +2,32 @@ package reconcile
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A mapping overwrites its columns by default. If Redis holds a delta, such as 3 new views, and the row holds a
 // running total of 500, a flush destroys that total. The sign of this mistake is that a flush would decrease
 // most of a column's numbers.
 
-// LoweringWarning returns a warning if flushing a sample of a mapping's entries would decrease most values in one of
-// the given columns. Otherwise, it returns "". If a read fails, it uses the entries compared so far.
-func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route, totals []route.PossibleTotal) string {
+// FindLowering reports whether flushing a sample of a mapping's entries would decrease most values in one of the given
+// columns. If a read fails, it uses the entries compared so far.
+func (rc *Reconciler) FindLowering(
+	ctx context.Context, r *route.Route, totals []route.PossibleTotal,
+) (finding flushstate.Finding, found bool) {
 	if len(totals) == 0 || r.Create {
-		return ""
+		return finding, false
 	}
 	for _, decreases := range rc.countDecreases(ctx, r, totals) {
 		if decreases.IsMost() {
-			return formatLoweringWarning(r, decreases)
+			return flushstate.Finding{Problem: decreases.String(), Remedy: adviseOnLowering(r)}, true
 		}
 	}
-	return ""
+	return finding, false
 }
 
 // countDecreases compares a sample of a mapping's entries with their stored rows.
@@ -49,7 +51,7 @@ func (rc *Reconciler) countDecreases(ctx context.Context, r *route.Route, totals
 	return decreases
 }
 
-func formatLoweringWarning(r *route.Route, decreases *value.Lowering) string {
+func adviseOnLowering(r *route.Route) string {
 	advice := "if they are increments, set take: true in the mapping and merge: add in the column"
 	switch {
 	case r.Mapper.Counted != "":
@@ -57,6 +59,5 @@ func formatLoweringWarning(r *route.Route, decreases *value.Lowering) string {
 	case r.Take:
 		advice = "if they are increments, set merge: add in the column"
 	}
-	return fmt.Sprintf("%s; %s; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning",
-		decreases, advice)
+	return advice + "; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning"
 }

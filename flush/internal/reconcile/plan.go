@@ -100,6 +100,7 @@ func (p *planner) countParking(park batch.Parking) {
 		p.plan.Unmapped++
 	} else {
 		p.tables[park.Table].Park++
+		p.tables[park.Table].ParkReason = park.Reason
 	}
 	if len(p.plan.Parked) < p.opts.Changes {
 		p.plan.Parked = append(p.plan.Parked, park)

@@ -43,6 +43,9 @@ type TablePlan struct {
 	HasMore   bool  // PlanOptions.Keys left some entries unexamined
 	Problem   error // why the mapping can't write
 
+	SomeKeys   []string // the first Redis keys that the keyspace walk has found
+	ParkReason string   // why one of the entries in Park would be parked
+
 	isReadable bool // the table matches its mapping, and this user may read it
 }
 

@@ -50,6 +50,9 @@ func (p *planner) planWalked(ctx context.Context) error {
 // walkKeys plans the keys of the given mappings. It returns errStopWalk once the plan of each is truncated.
 func (p *planner) walkKeys(ctx context.Context, readers route.Routes, unmatched *route.UnmatchedKeys) error {
 	visit := func(readerIndex int, keys []string, _ float64) error {
+		table := p.tables[readers[readerIndex].Name]
+		table.SomeKeys = append(table.SomeKeys, lists.Head(keys, sampleEntries-len(table.SomeKeys))...)
+
 		if err := p.planKeys(ctx, readers[readerIndex], keys); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A SimilarKey is a Redis key that would match a pattern without the prefix or quotes that a framework added.
@@ -94,6 +95,11 @@ func matchAfterPrefix(p *rows.Pattern, key string, length int) (SimilarKey, bool
 // IsSerialized reports whether the prefix is binary data, which can't be written in a pattern.
 func (s SimilarKey) IsSerialized() bool { return !utf8.ValidString(s.Prefix) }
 
+// IsFromFramework reports whether the prefix is one that a known framework or serializer adds.
+func (s SimilarKey) IsFromFramework() bool {
+	return s.IsSerialized() || s.Suffix != "" || frameworkPrefix.MatchString(s.Prefix)
+}
+
 // Wrap adds the key's prefix and suffix to a pattern, so that the pattern matches the key. It escapes braces
 // in the prefix.
 func (s SimilarKey) Wrap(pattern string) string {
@@ -114,17 +120,21 @@ func (s SimilarKey) Describe(pattern string) string {
 	return fmt.Sprintf("no key matches %q, but %q differs only by %s", pattern, s.Key, difference)
 }
 
+// Remedy says how to make a mapping's pattern match the key. It returns "" if no pattern can.
+func (s SimilarKey) Remedy(pattern string) string {
+	if s.IsSerialized() {
+		return ""
+	}
+	return fmt.Sprintf("write keys: %q in the mapping", s.Wrap(pattern))
+}
+
 // AdviseSimilar describes a key that is similar to those of the mapping, and says what to change in the file.
 // It returns "" for other keys.
 func (r *Route) AdviseSimilar(key string) string {
 	pattern := r.Mapper.Keys.Text
 	s, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix)
-	switch {
-	case !isSimilar:
+	if !isSimilar {
 		return ""
-	case s.IsSerialized():
-		return s.Describe(pattern)
-	default:
-		return fmt.Sprintf("%s: write keys: %q in the mapping", s.Describe(pattern), s.Wrap(pattern))
 	}
+	return flushstate.Finding{Problem: s.Describe(pattern), Remedy: s.Remedy(pattern)}.String()
 }

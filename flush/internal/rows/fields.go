@@ -55,6 +55,18 @@ func (m *Mapper) convertFieldColumn(it *Item, c *resolvedColumn) (any, error) {
 	return c.convertMissing()
 }
 
+// ListAbsentFields returns the mapped fields that none of the hashes has.
+func (m *Mapper) ListAbsentFields(hashes []Value) (absent []string) {
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		hasField := func(hash Value) bool { return m.hasFieldOrCarrier(&Item{read: &hash}, c) }
+		if c.Field != NoField && !slices.Contains(absent, c.Field) && !slices.ContainsFunc(hashes, hasField) {
+			absent = append(absent, c.Field)
+		}
+	}
+	return absent
+}
+
 // convertAllFields converts alternating names and values to one JSON object.
 func (c *resolvedColumn) convertAllFields(fields []string) (any, error) {
 	object, err := c.encodeFields(fields)

@@ -22,6 +22,9 @@ func isVariantOf(field, name string, allowAffixes bool) bool {
 	}
 }
 
+// IsRespelled reports whether name differs from field only in case and separators, as viewCount does from view_count.
+func IsRespelled(field, name string) bool { return isRespelling(name, normalizeName(field)) }
+
 // isRespelling reports whether name differs from a normalized field only in case and separators, including dots.
 func isRespelling(name, normalField string) bool {
 	if normalizeName(name) == normalField {

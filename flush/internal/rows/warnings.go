@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins. isSQL means
 // that the mapping uses custom SQL, so its columns are statement parameters.
-func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
+func (m *Mapper) Warnings(replaced []string, isSQL bool) []flushstate.Finding {
 	// The checks are meant for mappings whose rows aren't simply a copy of one Redis key.
 	if m.ExactKey {
 		return nil
@@ -30,11 +32,11 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
 			l.warnOfConsumedField(&c)
 		}
 	}
-	return l.warnings
+	return l.findings
 }
 
 // CounterWarnings returns only those Warnings that are about a consumed counter without a merge rule.
-func (m *Mapper) CounterWarnings(replaced []string) []string {
+func (m *Mapper) CounterWarnings(replaced []string) []flushstate.Finding {
 	if !m.IsTaken {
 		return nil
 	}
@@ -43,19 +45,17 @@ func (m *Mapper) CounterWarnings(replaced []string) []string {
 	for _, c := range m.columns[m.keyWidth:m.Width()] {
 		l.warnOfOverwrittenCounter(&c)
 	}
-	return l.warnings
+	return l.findings
 }
 
 // A linter collects the warnings for one mapping. Each warnOf method looks for one mistake.
 type linter struct {
 	*Mapper
 	replaced []string // the names of the columns in which the last write wins
-	warnings []string
+	findings []flushstate.Finding
 }
 
-func (l *linter) warn(format string, args ...any) {
-	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
-}
+func (l *linter) add(finding flushstate.Finding) { l.findings = append(l.findings, finding) }
 
 // readsWholeHashes reports whether each item is a whole hash, as opposed to one field or another Redis type.
 func (l *linter) readsWholeHashes() bool { return l.Kind() == Hash }
@@ -63,7 +63,10 @@ func (l *linter) readsWholeHashes() bool { return l.Kind() == Hash }
 // warnOfWildcard looks for a key pattern such as "user:*", in which the * matches only itself.
 func (l *linter) warnOfWildcard() {
 	if hint := l.Keys.WildcardHint(); hint != "" {
-		l.warn("%s", hint)
+		l.add(flushstate.Finding{
+			IsWarning: true,
+			Problem:   hint,
+		})
 	}
 }
 
@@ -77,8 +80,11 @@ func (l *linter) warnOfPrimaryKeyInValue() {
 
 	for _, c := range l.columns[:l.keyWidth] {
 		if c.origin == fromField {
-			l.warn("the key column %s is looked up in the value, and %s is unused: "+
-				"if you meant that part, set it as the column's field", c.Name, formatPartNames(unused))
+			l.add(flushstate.Finding{
+				Problem: fmt.Sprintf("the key column %s is looked up in the value, and %s is unused",
+					c.Name, formatPartNames(unused)),
+				Remedy: "if you meant that part, set it as the column's field",
+			})
 		}
 	}
 }
@@ -91,8 +97,11 @@ func (l *linter) warnOfUnorderedWrites() {
 
 	primaryKey := l.columns[:l.keyWidth]
 	if unused := l.partsUnusedBy(primaryKey); len(unused) > 0 {
-		l.warn("entries that differ in %s may overwrite %s of the same row in any order: "+
-			"add the part to key, or set merge", formatPartNames(unused), strings.Join(l.replaced, ", "))
+		l.add(flushstate.Finding{
+			Problem: fmt.Sprintf("entries that differ in %s may overwrite %s of the same row in any order",
+				formatPartNames(unused), strings.Join(l.replaced, ", ")),
+			Remedy: "add the part to key, or set merge",
+		})
 		return
 	}
 
@@ -102,15 +111,20 @@ func (l *linter) warnOfUnorderedWrites() {
 	}
 	// CheckOwnRows fails if the primary key doesn't give each item a row of its own.
 	if err := l.CheckOwnRows(); err != nil {
-		l.warn("%s, and they are written in any order: set merge if entries can share a row%s", err, l.countHint())
+		l.add(flushstate.Finding{
+			Problem: fmt.Sprintf("%s, and they are written in any order", err),
+			Remedy:  "set merge if entries can share a row" + l.countHint(),
+		})
 	}
 }
 
 // warnOfDiscardedValues looks for values that are consumed without being stored.
 func (l *linter) warnOfDiscardedValues() {
 	if l.IsTaken && !l.readsValue() {
-		l.warn("take discards values that aren't mapped to a column: " +
-			"add a column with field: value, unless only the names count")
+		l.add(flushstate.Finding{
+			Problem: "take discards values that aren't mapped to a column",
+			Remedy:  "add a column with field: value, unless only the names count",
+		})
 	}
 }
 
@@ -125,8 +139,11 @@ func (l *linter) warnOfGuessedParameters() {
 
 	unused := l.partsUnusedBy(l.columns)
 	if len(guessed) > 0 && len(unused) > 0 {
-		l.warn("the worker looks for %s in the value, and %s is unused: set field to choose between them",
-			strings.Join(guessed, ", "), formatPartNames(unused))
+		l.add(flushstate.Finding{
+			Problem: fmt.Sprintf("the worker looks for %s in the value, and %s is unused",
+				strings.Join(guessed, ", "), formatPartNames(unused)),
+			Remedy: "set field to choose between them",
+		})
 	}
 }
 
@@ -150,8 +167,11 @@ func (l *linter) warnOfNullParameters() {
 		}
 	}
 	if len(nullable) > 0 {
-		l.warn("a hash contains only the fields written since it was last consumed, so %s can be NULL, "+
-			"which makes a sum NULL: check the field names, then set default: 0, or required: true", strings.Join(nullable, ", "))
+		l.add(flushstate.Finding{
+			Problem:     "a hash contains only the fields written since it was last consumed",
+			Consequence: strings.Join(nullable, ", ") + " can be NULL, which makes a sum NULL",
+			Remedy:      "check the field names, then set default: 0, or required: true",
+		})
 	}
 }
 
@@ -160,8 +180,13 @@ func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
 	// Overwrites is set if the user has asked for the stored value to be replaced.
 	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
 	if isReplacedImplicitly && l.mayReadCounter(c) {
-		l.warn("each consumed value overwrites the column %s, but a consumed counter restarts at 0: "+
-			"set merge: add for deltas, or merge: replace to overwrite on purpose (Column.Merge or Column.Overwrite in Go)", c.Name)
+		l.add(flushstate.Finding{
+			IsWarning: true,
+			Problem: fmt.Sprintf("each consumed value overwrites the column %s, but a consumed counter restarts at 0",
+				c.Name),
+			Remedy: "set merge: add for deltas, or merge: replace to overwrite on purpose " +
+				"(Column.Merge or Column.Overwrite in Go)",
+		})
 	}
 }
 
@@ -189,9 +214,11 @@ func (l *linter) warnOfConsumedField(c *resolvedColumn) {
 	}
 
 	if c.Required || l.defaultChangesRow(c) {
-		l.warn("the field %s is missing after it is consumed, "+
-			"so its default or required setting applies when another field changes: "+
-			"remove that setting, unless the application always writes the fields together", c.Field)
+		l.add(flushstate.Finding{
+			Problem:     fmt.Sprintf("the field %s is missing after it is consumed", c.Field),
+			Consequence: "its default or required setting applies when another field changes",
+			Remedy:      "remove that setting, unless the application always writes the fields together",
+		})
 	}
 }
 

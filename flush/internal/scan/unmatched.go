@@ -105,7 +105,7 @@ func (rn *Runner) explainMissingFixedKey(ctx context.Context, r *route.Route) st
 	if len(suspects) == 0 {
 		return ""
 	}
-	return rn.Job.SearchKeys(ctx, r).Advice
+	return rn.Job.AdviseSimilarKey(ctx, r)
 }
 
 // copyTo fills in the diagnostics of a scan's result.

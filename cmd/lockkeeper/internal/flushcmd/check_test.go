@@ -40,6 +40,18 @@ func TestEveryCommandReportsConfigErrors(t *testing.T) {
 	clitest.RunCommand(t, cmd).Assert(t, cli.ExitUsage, "", "-:1:1: \"mappings\" is missing")
 }
 
+func TestCheckShowsRecheck(t *testing.T) {
+	t.Parallel()
+	file := clitest.WriteFile(t, "board.yaml", `job: j
+mappings:
+  - {keys: board, each: {name: "{id}"}, recheck: 5m, table: scores, key: {id: int64}, columns: {points: int64}}
+`)
+
+	result := clitest.Run(t, "flush", "check", "-f", file)
+
+	result.Assert(t, cli.ExitOK, "recheck compares unchanged entries with their rows at most every 5m", "")
+}
+
 func TestCheckDescribesConfig(t *testing.T) {
 	t.Parallel()
 	text := clitest.ReadFile(t, filepath.Join("..", "config", "testdata", "good", "full.yaml"))

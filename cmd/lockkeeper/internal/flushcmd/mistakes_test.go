@@ -37,7 +37,7 @@ func TestMistakesGetSafeAdvice(t *testing.T) {
 		for _, tt := range []struct{ name, command, right, wrong, want, unwanted string }{
 			{name: "no mistake", command: "plan", want: "Plan: 1 to update\n", unwanted: "no key matches"},
 			{name: "pattern", command: "plan", right: "article:", wrong: "artcle:",
-				want:     "Plan: nothing to write\nWARNING: articles: no key matches \"artcle:{id}\"",
+				want:     "Plan: nothing to write\nNOTE: articles: no key matches \"artcle:{id}\"",
 				unwanted: "other databases"},
 			{name: "source", command: "plan", right: "article:", wrong: "views:", want: "set source: string",
 				unwanted: "no key matches"},

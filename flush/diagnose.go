@@ -1,0 +1,96 @@
+package flush
+
+import (
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/diagnose"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
+
+// A Finding is a likely or possible mistake in a job. Its texts are meant for display, and their wording may change.
+type Finding struct {
+	Mapping string `json:"mapping,omitempty"` // see Names; empty if the finding is about the whole job
+
+	// Kind is settings, schema, pause, no_keys, unmarked, data, expiry, unwritten or other_prefix. It is incomplete
+	// for a search that gave up or a check that was skipped. Later releases may add kinds.
+	Kind string `json:"kind"`
+
+	// IsWarning means that there is evidence of a mistake. Any other finding is a note, which a correct job can have too.
+	IsWarning bool `json:"warning"`
+
+	Problem     string `json:"problem"`
+	Consequence string `json:"consequence,omitempty"` // empty if Problem implies it
+	Remedy      string `json:"remedy,omitempty"`
+}
+
+// String returns the finding as one sentence, without the mapping's name.
+func (f Finding) String() string { return flushstate.Finding(f).String() }
+
+// Diagnose looks for mistakes in the job's settings, its tables and a sample of its data, without writing anything. It
+// covers the warnings of [Describe], [SQL.SideEffects], [SQL.Losses] and [Engine.Plan], but not the errors of
+// [SQL.CheckMappings].
+//
+// Its keyspace searches give up after a few seconds in total. That, like a failed read or a missing permission, yields
+// a note instead of an error. If ctx is canceled, Diagnose returns the findings so far along with the error.
+func (e *Engine) Diagnose(ctx context.Context) ([]Finding, error) {
+	s, err := e.sqlOrOwn(nil)
+	if err != nil {
+		return nil, err
+	}
+
+	var findings []flushstate.Finding
+	earlier := make(columnWriters)
+	for i, r := range e.job.Routes {
+		m := &e.cfg.Mappings[i]
+		findings = append(findings, m.findings(r, earlier)...)
+		earlier.add(m)
+	}
+
+	d, err := e.startDiagnosis(ctx, s, nil)
+	if err != nil {
+		findings = append(findings, diagnose.Incomplete("the check of the job's tables and data", err))
+		return exportFindings(findings), ctx.Err()
+	}
+	d.CheckSchema(ctx)
+	d.CheckSamples(ctx)
+	d.CheckJob(ctx)
+	d.CheckPauses(ctx)
+	return exportFindings(append(findings, d.Findings...)), ctx.Err()
+}
+
+// startDiagnosis surveys the keyspace. knownKeys lists Redis keys that the caller has already found.
+func (e *Engine) startDiagnosis(ctx context.Context, s *SQL, knownKeys []string) (*diagnose.Diagnosis, error) {
+	// Read the job's state last, so that it accounts for the keys that a worker consumes during the survey.
+	survey := e.job.Survey(ctx, knownKeys)
+	control, err := e.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	surveyed := &reconcile.Reconciler{Job: e.job.WithSurvey(survey), Guard: e.guard, Sink: s.db}
+	tables := configguard.Tables{Rows: s.db, Samples: surveyed}
+	reviewer := configguard.NewReviewer(surveyed.Job, tables, e.cfg.Label, e.jobNamed)
+	reviewer.AcceptEmpty = e.cfg.AcceptEmpty
+	return &diagnose.Diagnosis{
+		Reconciler: surveyed,
+		Reviewer:   reviewer,
+		Survey:     survey,
+		Control:    control,
+		OpenJob:    e.jobUnder,
+	}, nil
+}
+
+func exportFindings(findings []flushstate.Finding) []Finding {
+	return lists.Map(findings, func(f flushstate.Finding) Finding { return Finding(f) })
+}
+
+// sentencesOf returns the text of each finding, or nil if there are none.
+func sentencesOf(findings []flushstate.Finding) (sentences []string) {
+	for _, finding := range findings {
+		sentences = append(sentences, finding.String())
+	}
+	return sentences
+}

@@ -1,0 +1,204 @@
+package flush_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
+)
+
+// summarize returns the level and kind of each finding, as in "warning data, note expiry".
+func summarize(findings []flush.Finding) string {
+	var summaries []string
+	for _, finding := range findings {
+		level := "note"
+		if finding.IsWarning {
+			level = "warning"
+		}
+		summaries = append(summaries, level+" "+finding.Kind)
+	}
+	return strings.Join(summaries, ", ")
+}
+
+func diagnoseJob(env *flushtest.Env) []flush.Finding {
+	env.T.Helper()
+	findings, err := env.NewEngine(env.Conn, nil).Diagnose(env.T.Context())
+	require.NoError(env.T, err)
+	return findings
+}
+
+// sendCommands sends Redis commands that are separated by semicolons.
+func sendCommands(env *flushtest.Env, commands string) {
+	env.T.Helper()
+	for command := range strings.SplitSeq(commands, ";") {
+		var args []any
+		for _, arg := range strings.Fields(command) {
+			args = append(args, arg)
+		}
+		if len(args) > 0 {
+			env.Do(args...)
+		}
+	}
+}
+
+func TestDiagnoseAndPlanClassifyTheData(t *testing.T) {
+	t.Parallel()
+	deltas := flushtest.ViewIncrements("v:{id}")
+	totals := flushtest.LatestViews("v:{id}")
+	totals.Take, totals.Follow = false, true
+	maxima := totals
+	maxima.Columns = []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Max}}
+	unmarked := totals
+	unmarked.Follow = false
+	dropping := deltas
+	dropping.NoRow = flush.NoRowDrop
+	hashes := deltas
+	hashes.Source = flush.Hashes
+	hashes.Columns = []flush.Column{
+		{Name: "views", Field: "view_count", Type: flush.Int64, Merge: flush.Add},
+		{Name: "likes", Type: flush.Int64, Merge: flush.Add},
+	}
+	sessions := flush.Mapping{Keys: "s:{id}", Follow: true, Missing: flush.Delete, Table: "sessions", Create: true,
+		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64")}
+	const orphans = "MSET v:10 1 v:11 1 v:12 1 v:13 1 v:14 1 v:15 1 v:16 1 v:17 1 v:18 1 v:19 1"
+
+	// The posts 1 to 3 have 100, 200 and 300 views.
+	tests := []struct {
+		name             string
+		mapping          flush.Mapping
+		flushed, pending string
+		want             string
+	}{
+		{name: "deltas", mapping: deltas, pending: "MSET v:1 3 v:2 200 v:3 9"},
+		{name: "totals as deltas", mapping: deltas, pending: "MSET v:1 100 v:2 203", want: "warning data"},
+		{name: "deltas far above the rows", mapping: deltas, pending: "MSET v:1 900 v:2 900", want: "note data"},
+		{name: "large deltas of a working job", mapping: deltas, flushed: "INCR v:3", pending: "MSET v:1 100 v:2 203"},
+		{name: "deltas as totals", mapping: totals, pending: "MSET v:1 3 v:2 4", want: "warning data"},
+		{name: "expiring totals", mapping: totals, pending: "SET v:1 101 EX 3600", want: "warning expiry"},
+		{name: "expiring maxima", mapping: maxima, pending: "SET v:1 101 EX 3600"},
+		{name: "deltas with a long TTL", mapping: deltas, pending: "SET v:1 1 EX 86400"},
+		{name: "deltas with a short TTL", mapping: deltas, pending: "SET v:1 1 EX 500", want: "note expiry"},
+		{name: "expiring sessions", mapping: sessions, pending: "HSET s:1 n 1; EXPIRE s:1 3600", want: "note expiry"},
+		{name: "respelled field", mapping: hashes, pending: "HSET v:1 likes 1 viewCount 5", want: "warning data"},
+		{name: "both spellings", mapping: hashes, pending: "HSET v:1 likes 1 viewCount 5; HSET v:2 view_count 1"},
+		{name: "similar word", mapping: hashes, pending: "HSET v:1 view_count 1 liked yes", want: "note data"},
+		{name: "unused mapping", mapping: deltas, want: "note no_keys"},
+		{name: "everything consumed", mapping: deltas, flushed: "INCR v:1"},
+		{name: "framework prefix", mapping: deltas, pending: "INCR :1:v:1", want: "warning no_keys"},
+		{name: "another tenant", mapping: deltas, flushed: "INCR v:1", pending: "INCR b:v:1", want: "note no_keys"},
+		{name: "no change detection", mapping: unmarked, pending: "SET v:1 101", want: "warning unmarked"},
+		{name: "one dropped view", mapping: dropping, pending: "INCR v:9", want: "note unwritten"},
+		{name: "wrong table", mapping: dropping, pending: orphans, want: "warning unwritten"},
+		{name: "orphans of a working job", mapping: dropping, flushed: "INCR v:1", pending: orphans, want: "note unwritten"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping).CreatePosts()
+			if tt.flushed != "" {
+				sendCommands(env, tt.flushed)
+				env.ScanAndPass(env.NewSession())
+			}
+			sendCommands(env, tt.pending)
+			keyCount := fmt.Sprint(env.Do("DBSIZE"))
+
+			findings := diagnoseJob(env)
+			plan, err := env.NewEngine(env.Conn, nil).Plan(t.Context(), nil, flush.PlanOptions{})
+
+			require.NoError(t, err)
+			assert.Equal(t, summarize(findings), tt.want, findings)
+			assert.Equal(t, summarize(plan.Findings), tt.want, plan.Findings)
+			env.AssertReply(keyCount, "DBSIZE")
+		})
+	}
+}
+
+func TestDiagnoseCoversSettingsSchemaAndPauses(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewIncrements("v:{id}"))
+	env.Exec("CREATE TABLE post (id bigint, views bigint)", "CREATE INDEX by_id ON post (id)", "INSERT INTO post VALUES (1, 0)")
+	env.Do("INCR", "v:1")
+	env.ScanAndPass(env.NewSession())
+
+	findings := diagnoseJob(env.WithMappings(flushtest.LatestViews("v:{id}")))
+
+	assert.Equal(t, summarize(findings), "warning settings, warning schema, warning pause", findings)
+	for _, finding := range findings {
+		assert.Equal(t, finding.Mapping, "post", finding)
+		assert.NotEqual(t, finding.Remedy, "", finding)
+	}
+}
+
+func TestDiagnoseNotesMissingPermissions(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"scan", "pttl"} {
+		t.Run(command, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewIncrements("v:{id}")).CreatePosts()
+			env.Do("INCR", "v:1")
+			env.Do("ACL", "SETUSER", "default", "-"+command)
+
+			findings := diagnoseJob(env)
+
+			assert.Equal(t, summarize(findings), "note incomplete", findings)
+			assert.Contains(t, fmt.Sprint(findings), "lacks a permission")
+		})
+	}
+}
+
+func TestDiagnoseSharesOneScanAmongMappings(t *testing.T) {
+	testcost.Bulk(t)
+	var mappings []flush.Mapping
+	for i := range 20 {
+		m := flushtest.ViewIncrements(fmt.Sprintf("v%d:{id}", i))
+		m.Name = fmt.Sprint("m", i)
+		m.Source = flush.Hashes
+		mappings = append(mappings, m)
+	}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...).CreatePosts()
+	const batches, batchKeys = 100, 10_000
+	for i := range batches {
+		env.Do("EVAL", "for n = 1, ARGV[2] do redis.call('SET', 'other:' .. ARGV[1] .. ':' .. n, 1) end", 0, i, batchKeys)
+	}
+
+	began := time.Now()
+	findings := diagnoseJob(env)
+	t.Log(time.Since(began), findings[len(findings)-1])
+
+	_, stats, _ := strings.Cut(fmt.Sprint(env.Do("INFO", "commandstats")), "cmdstat_scan:")
+	var scans int
+	_, err := fmt.Sscanf(stats, "calls=%d", &scans)
+	require.NoError(t, err)
+	const minKeysPerScan = 700
+	assert.Less(t, scans, batches*batchKeys/minKeysPerScan)
+	assert.NotContains(t, summarize(findings), "warning")
+}
+
+func TestRunningJobUnderAnotherPrefixIsReported(t *testing.T) {
+	t.Parallel()
+	flushtest.ForEachRedis(t, func(t *testing.T, live *flushtest.Env) {
+		live.CreatePosts()
+		staging := flushtest.NewEnv(t, live.Redis, live.Config.Mappings...).CreatePosts().WithJobName("staging")
+		staging.Config.Prefix = "staging:"
+		partner := live.WithJobName("partner")
+		partner.Config.Prefix = "partner:"
+		const warning = "warning other_prefix"
+
+		live.StartWorker("live", live.Sink, nil)
+		live.WaitFor("staging is warned", func() bool { return strings.Contains(summarize(diagnoseJob(staging)), warning) })
+		assert.Contains(t, summarize(diagnoseJob(partner)), "note other_prefix")
+		assert.Equal(t, summarize(diagnoseJob(staging.WithMappings(flushtest.ViewIncrements("w:{id}")))), "note no_keys")
+
+		worker := staging.StartWorker("staging", staging.Sink, nil)
+		worker.WaitForLog("job players under the prefix")
+		live.WaitFor("production is warned", func() bool { return strings.Contains(summarize(diagnoseJob(live)), warning) })
+		live.AssertPauses()
+
+		worker.Stop()
+		assert.NotContains(t, summarize(diagnoseJob(live)), warning)
+	}, flushtest.ViewIncrements("v:{id}"))
+}

@@ -1,0 +1,128 @@
+package diagnose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+)
+
+// sampleKeys is the number of Redis keys that a check reads for each mapping.
+const sampleKeys = 100
+
+// A Diagnosis collects the findings about one job. It is not safe for concurrent use.
+type Diagnosis struct {
+	*reconcile.Reconciler
+	Reviewer *configguard.Reviewer
+	Survey   *job.Survey
+	Control  ledger.Control
+	OpenJob  configguard.OpenJob
+
+	Findings []flushstate.Finding
+}
+
+// CheckJob runs the checks that cover all mappings at once.
+func (d *Diagnosis) CheckJob(ctx context.Context) {
+	d.skip("the search for Redis keys and for jobs under other prefixes", d.Survey.Err)
+	d.skip("the check for change detection", d.checkMarks(ctx))
+	d.checkOtherPrefixes(ctx)
+}
+
+// CheckPlanned checks the data of a mapping that has already been planned.
+func (d *Diagnosis) CheckPlanned(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) {
+	d.checkLostFields(r, plan)
+	d.checkUnwritten(r, plan)
+
+	keys := d.sampleOf(r)
+	if len(keys) == 0 && countEntries(plan)+plan.Stay == 0 {
+		d.explainNoKeys(r)
+		return
+	}
+	if mayUpdateRows := plan.Update > 0 || plan.HasMore; mayUpdateRows && plan.Problem == nil {
+		d.checkLowering(ctx, r)
+		d.skip("the check for running totals", d.checkAddedTotals(ctx, r, keys))
+	}
+	if len(keys) > 0 {
+		d.skip("the check of TTLs", d.checkExpiry(ctx, r, keys))
+		d.skip("the check of field names", d.checkSpelling(ctx, r, keys))
+	}
+}
+
+// CheckSamples plans a sample of each mapping, and calls CheckPlanned with it.
+func (d *Diagnosis) CheckSamples(ctx context.Context) {
+	for _, reader := range d.Job.Routes.Readers() {
+		plan, err := d.PlanSample(ctx, reader, d.sampleOf(reader))
+		if err != nil {
+			d.skip("the check of the data of "+reader.Name, err)
+			continue
+		}
+		for _, r := range reader.Family {
+			d.CheckPlanned(ctx, r, &plan.Tables[r.Rank])
+		}
+	}
+}
+
+// CheckPauses reports the mappings that a worker would pause, and hasn't yet.
+func (d *Diagnosis) CheckPauses(ctx context.Context) {
+	ctx, stop := job.LimitSearch(ctx, job.MaxSearch)
+	defer stop()
+
+	pauses, err := d.Reviewer.Preview(ctx, d.Control)
+	d.skip("the check for unsafe config changes", cmp.Or(context.Cause(ctx), err))
+	for _, r := range d.Job.Routes {
+		pause, wouldPause := pauses[r.Name]
+		if !wouldPause || d.Control.Pauses()[r.Name].Change == pause.Change {
+			continue
+		}
+		d.add(r, flushstate.KindPause, flushstate.Finding{
+			IsWarning: true,
+			Problem:   "a worker would pause this mapping: " + pause.Reason,
+			Remedy:    "if the change is intended, resume the mapping once it is paused",
+		})
+	}
+}
+
+func (d *Diagnosis) sampleOf(r *route.Route) []string {
+	return lists.Head(d.Survey.Keys[r.Reader()], sampleKeys)
+}
+
+func (d *Diagnosis) add(r *route.Route, kind string, finding flushstate.Finding) {
+	finding.Mapping = r.Name
+	finding.Kind = kind
+	d.Findings = append(d.Findings, finding)
+}
+
+// skip notes that a check is incomplete, unless err is nil or the same note exists.
+func (d *Diagnosis) skip(check string, err error) {
+	if err == nil {
+		return
+	}
+	if note := Incomplete(check, err); !slices.Contains(d.Findings, note) {
+		d.Findings = append(d.Findings, note)
+	}
+}
+
+// Incomplete returns the note about a check that err has ended.
+func Incomplete(check string, err error) flushstate.Finding {
+	note := flushstate.Finding{Kind: flushstate.KindIncomplete}
+	switch {
+	case errors.Is(err, job.ErrGaveUp):
+		note.Problem = check + " gave up at its time limit"
+		note.Consequence = "it may have missed a mistake"
+	case script.Denied(err.Error()):
+		note.Problem = fmt.Sprintf("%s was skipped, because the Redis user lacks a permission (%s)", check, err)
+	default:
+		note.Problem = fmt.Sprintf("%s was skipped (%s)", check, err)
+	}
+	return note
+}

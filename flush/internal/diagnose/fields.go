@@ -1,0 +1,67 @@
+package diagnose
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
+
+// checkLostFields notes the fields that a take mapping discards, which it may do on purpose.
+func (d *Diagnosis) checkLostFields(r *route.Route, plan *reconcile.TablePlan) {
+	if len(plan.Lost) == 0 {
+		return
+	}
+	d.add(r, flushstate.KindData, flushstate.Finding{
+		Problem: "these fields are lost, because take removes them from Redis and no column stores them: " +
+			strings.Join(lists.Map(plan.Lost, strconv.Quote), ", "),
+		Remedy: "to keep one, name it as the field of a column or value",
+	})
+}
+
+// checkSpelling reports each mapped field that the sampled hashes have only under a similar name.
+func (d *Diagnosis) checkSpelling(ctx context.Context, r *route.Route, keys []string) error {
+	if r.Mapper.Kind() != rows.Hash || r.Mapper.ReadsAllFields || len(r.Mapper.Fields) == 0 {
+		return nil
+	}
+	values, err := d.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
+	if err != nil {
+		return err
+	}
+
+	hashes := lists.Filter(values, func(v rows.Value) bool { return v.Type == rows.Hash })
+	var unmapped []string
+	for i := range hashes {
+		for nameAndValue := range slices.Chunk(hashes[i].OtherFields, 2) {
+			unmapped = append(unmapped, nameAndValue[0])
+		}
+	}
+	unmapped = lists.Distinct(unmapped)
+
+	for _, field := range r.Mapper.ListAbsentFields(hashes) {
+		i := slices.IndexFunc(unmapped, func(name string) bool { return rows.IsRespelled(field, name) })
+		isRespelled := i >= 0
+		if !isRespelled {
+			i = slices.IndexFunc(unmapped, func(name string) bool { return configguard.IsMisspelt(field, name) })
+		}
+		if i < 0 {
+			continue
+		}
+		d.add(r, flushstate.KindData, flushstate.Finding{
+			IsWarning:   isRespelled, // what looks like a typo may be another word, as with likes and liked
+			Problem:     fmt.Sprintf("no sampled hash has the field %q, only %q", field, unmapped[i]),
+			Consequence: "its values aren't flushed",
+			Remedy:      fmt.Sprintf("if that field is meant, set field: %q in the column", unmapped[i]),
+		})
+	}
+	return nil
+}

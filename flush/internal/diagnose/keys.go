@@ -1,0 +1,80 @@
+package diagnose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
+
+// explainNoKeys reports a mapping for which the survey has found no Redis key.
+func (d *Diagnosis) explainNoKeys(r *route.Route) {
+	reader := r.Reader()
+	pattern := r.Mapper.Keys
+	hasMatched := d.Control.HasMatched(reader.Name, reader.Patterns)
+
+	if similar, found := d.Survey.Similar[reader]; found {
+		// The key may be another tenant's, or just end like a fixed key, as user:7:reports does for reports.
+		isConvincing := similar.IsFromFramework() || d.Survey.Err == nil && !pattern.IsFixed()
+		d.add(r, flushstate.KindNoKeys, flushstate.Finding{
+			IsWarning: isConvincing && !hasMatched,
+			Problem:   similar.Describe(pattern.Text),
+			Remedy:    similar.Remedy(pattern.Text),
+		})
+		return
+	}
+
+	gaveUp := errors.Is(d.Survey.Err, job.ErrGaveUp)
+	hasFailed := d.Survey.Err != nil && !gaveUp
+	hasConsumedAll := r.Take && hasMatched
+	if hasFailed || hasConsumedAll {
+		return
+	}
+
+	problem := fmt.Sprintf("no key matches %q", pattern.Text)
+	if gaveUp && !pattern.IsFixed() {
+		problem += fmt.Sprintf(" among those scanned in %s", job.MaxSearch)
+	}
+	d.add(r, flushstate.KindNoKeys, flushstate.Finding{
+		Problem: problem,
+		Remedy:  "check the pattern and the database number in the Redis URL, unless the mapping is just idle",
+	})
+}
+
+// checkMarks reports the mappings that have Redis keys, but no change detection and no mark from the application.
+func (d *Diagnosis) checkMarks(ctx context.Context) error {
+	ctx, stop := job.LimitSearch(ctx, job.MaxSearch)
+	defer stop()
+
+	unmarked, err := d.Job.UnmarkedRoutes(ctx)
+	for _, r := range unmarked {
+		if len(d.Survey.Keys[r]) > 0 && d.Job.HasNoPendingMarks(ctx, r) {
+			d.add(r, flushstate.KindUnmarked, flushstate.UnmarkedFinding())
+		}
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+// checkOtherPrefixes reports the running jobs under other prefixes that compete for the mappings' Redis keys.
+func (d *Diagnosis) checkOtherPrefixes(ctx context.Context) {
+	prefixes := d.Survey.Prefixes
+	if d.Survey.Err != nil {
+		prefixes = append(slices.Clip(prefixes), lockkeeper.DefaultPrefix)
+	}
+
+	// The read fails before the first migration, when no other job can be using the database.
+	identity, _ := d.Sink.Fence.Current(ctx, flushstate.IdentityResource)
+	for _, prefix := range lists.Distinct(prefixes) {
+		findings, err := configguard.CompareWithPrefix(ctx, d.Job, identity.Owner, prefix, d.OpenJob)
+		d.Findings = append(d.Findings, findings...)
+		d.skip(fmt.Sprintf("the check of the jobs under the prefix %q", prefix), err)
+	}
+}

@@ -1,0 +1,23 @@
+package reconcile
+
+import (
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// PlanSample plans the first entries of some of a reader's Redis keys, whether or not they are dirty. Only the mappings
+// of the reader's family have a TablePlan in the result. Unlike Plan, it doesn't check that a worker could write.
+func (rc *Reconciler) PlanSample(ctx context.Context, reader *route.Route, keys []string) (*Plan, error) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+
+	p := newPlanner(rc, PlanOptions{Keys: sampleEntries, Changes: 1, Progress: func(Progress) {}}, ledger.Control{})
+	for _, r := range reader.Family {
+		table := &p.plan.Tables[r.Rank]
+		p.tables[r.Name] = table
+		p.recordTableProblem(ctx, r, table)
+	}
+	return p.plan, p.planKeys(ctx, reader, keys)
+}
