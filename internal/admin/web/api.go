@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -98,10 +99,24 @@ func fail(w http.ResponseWriter, status int, why string) {
 	writeJSON(w, status, map[string]string{"error": text.Line(why)})
 }
 
+// writeJSON sends a value as JSON. If the value can't be encoded, it responds with 500 instead.
 func writeJSON(w http.ResponseWriter, status int, value any) {
+	body, err := encodeJSON(value)
+	if err != nil {
+		fail(w, http.StatusInternalServerError, "can't encode the response: "+err.Error())
+		return
+	}
+
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	encoder := json.NewEncoder(w)
+	_, _ = w.Write(body) // the client may have disconnected
+}
+
+// encodeJSON returns a value as one line of JSON, including the line break.
+func encodeJSON(value any) ([]byte, error) {
+	var line bytes.Buffer
+	encoder := json.NewEncoder(&line)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(value) // the client may have disconnected
+	err := encoder.Encode(value)
+	return line.Bytes(), err
 }

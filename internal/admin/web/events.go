@@ -2,8 +2,8 @@ package web
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -37,15 +37,13 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 
 	_ = h.collector.Events(r.Context(), func(events []monitor.Event) error {
 		var message bytes.Buffer
-		encoder := json.NewEncoder(&message)
-		encoder.SetEscapeHTML(false)
 		for i := range events {
-			message.WriteString("data: ")
-			if err := encoder.Encode(&events[i]); err != nil {
+			line, err := encodeEvent(events[i])
+			if err != nil {
 				return err
 			}
 
-			message.WriteString("\n")
+			fmt.Fprintf(&message, "data: %s\n", line)
 		}
 
 		if len(events) == 0 {
@@ -54,4 +52,18 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 
 		return send(message.Bytes())
 	}) // the client reconnects after an error
+}
+
+// encodeEvent replaces holders that can't be encoded with an error. Ending the stream instead would hide all other
+// locks, because the client would get the same event each time it reconnects.
+func encodeEvent(e monitor.Event) ([]byte, error) {
+	line, err := encodeJSON(&e)
+	if err == nil {
+		return line, nil
+	}
+
+	e.Holder = nil
+	e.Before = nil
+	e.Error = "can't encode the holder: " + err.Error()
+	return encodeJSON(&e)
 }
