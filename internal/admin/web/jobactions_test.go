@@ -1,0 +1,42 @@
+package web_test
+
+import (
+	"net/http"
+	"net/url"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+func TestCancelButtonCancelsOnlyTheTriggerShown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	s.addJob("db/backup", "cron 30 2 * * * UTC")
+	observer, err := schedule.NewObserver(s.locks, "nightly", "db/backup")
+	require.NoError(t, err)
+	trigger := func(user string) {
+		_, err := observer.Trigger(t.Context(), "db/backup", schedule.Request{By: user})
+		require.NoError(t, err)
+	}
+	trigger("bob")
+	outdated := s.open("/schedules/nightly/-?job=db%2Fbackup").requireText("triggered by bob")
+	trigger("eve")
+
+	current := outdated.press("Cancel trigger", 1).requireText("by eve, so nothing was canceled")
+	done := current.press("Cancel trigger", 1).requireText("canceled the run of db/backup", "by eve")
+
+	assert.NotContains(t, done.body, "Cancel trigger")
+	s.open("/api/v1/actions").requireText(`"ann","action":"schedule trigger --cancel","target":"nightly/db/backup","ok":true`)
+}
+
+func TestCancelRejectsInvalidTriggerTime(t *testing.T) {
+	t.Parallel()
+	to, err := url.Parse(baseURL + "/api/v1/schedules/nightly/jobs/report/cancel-trigger")
+	require.NoError(t, err)
+
+	page := newSite(t, nil).navigate(http.MethodPost, to, url.Values{"triggered_at": {"now"}})
+
+	page.requireText("must be the time in")
+}
