@@ -19,6 +19,7 @@ import (
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"args": func(list ...any) []any { return list },
 	"mark": mark, "markOf": markOf, "linkOf": linkOf, "doOf": doOf, "summaryOf": summaryOf, "outcome": markOfRun,
+	"lateMark": markOfJob(monitor.StateLate), "missedMark": markOfJob(monitor.StateMissed),
 	"schedulePath": schedulePath, "jobPath": jobPath, "flushPath": flushPath,
 	"name": text.QuoteName, "line": text.Line, "count": text.Count, "thousands": text.Thousands, "rate": rate,
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
@@ -43,6 +44,19 @@ func markOf(s monitor.State) string {
 	}
 
 	return "note"
+}
+
+// markOfJob returns a template function that gives the icon of the named state if a job is in it, and otherwise "".
+func markOfJob(name string) func(*monitor.Schedule, schedule.JobStatus) template.HTML {
+	return func(s *monitor.Schedule, j schedule.JobStatus) template.HTML {
+		for i := range s.States {
+			if state := &s.States[i]; state.Name == name && state.Job == j.Name {
+				return mark(markOf(*state))
+			}
+		}
+
+		return ""
+	}
 }
 
 func markOfRun(o schedule.Outcome) string {
