@@ -13,6 +13,13 @@ const noTimeZone = `no time zone is set; add a line such as "timezone: Europe/Be
 
 // jobTimes reads a job's cron, every or at setting.
 func (r *reader) jobTimes(c *Command, n *node, o map[string]entry) {
+	if at, ok := o["at"]; ok {
+		if clock, isTimeOfDay := parseTimeOfDay(at.value.Value); isTimeOfDay {
+			r.suggestDailyCron(clock, o)
+			return
+		}
+	}
+
 	switch e := r.oneOf(n, o, `"cron" or "every", or "at" to run once`, "cron", "every", "at"); e.name {
 	case "every":
 		if d := r.duration(e, schedulerules.MinEvery); d > 0 {
@@ -40,6 +47,31 @@ func (r *reader) jobTimes(c *Command, n *node, o map[string]entry) {
 	}
 }
 
+// parseTimeOfDay parses a time without a date, such as 09:00 or 9pm.
+func parseTimeOfDay(text string) (time.Time, bool) {
+	value := strings.ToUpper(strings.ReplaceAll(text, " ", ""))
+	for _, layout := range []string{"15:04", time.TimeOnly, time.Kitchen, "3PM"} {
+		if clock, err := time.Parse(layout, value); err == nil {
+			return clock, true
+		}
+	}
+
+	return time.Time{}, false
+}
+
+// suggestDailyCron rejects an at setting without a date, whose author most likely wants a recurring job.
+func (r *reader) suggestDailyCron(clock time.Time, o map[string]entry) {
+	replaced := `"at"`
+	for _, name := range []string{"every", "cron"} {
+		if _, isSet := o[name]; isSet {
+			replaced += ` and "` + name + `"`
+		}
+	}
+
+	r.fail(o["at"].value, `at: runs a job only once, and needs a date; to run it daily, replace %s with cron: "%d %d * * *"`,
+		replaced, clock.Minute(), clock.Hour())
+}
+
 // instant reads a time that ends in an offset or "UTC", or a local time in zone, which may be nil. Seconds are optional.
 func (r *reader) instant(e entry, zone *time.Location) (time.Time, bool) {
 	text, ok := r.literal(e)
@@ -60,7 +92,8 @@ func (r *reader) instant(e entry, zone *time.Location) (time.Time, bool) {
 		}
 	}
 
-	r.fail(e.value, "%s: invalid time %q; use a date and time such as 2027-03-01 09:00 or 2027-03-01T09:00:00+01:00", e.name, text)
+	r.fail(e.value, "%s: invalid time %q; use a date and time such as 2027-03-01 09:00 or 2027-03-01T09:00:00+01:00, "+
+		`or "cron" for a recurring job`, e.name, text)
 	return time.Time{}, false
 }
 
