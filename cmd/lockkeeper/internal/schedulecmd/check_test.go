@@ -30,7 +30,8 @@ func TestCheckPointsOutSuspectCommands(t *testing.T) {
 		{name: "shell command", settings: `shell: "> /tmp/log"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			file := clitest.WriteFile(t, "s.yaml", "schedule: s\nsemaphores: {db: 2}\njobs: [{name: a, every: 1h, "+tt.settings+"}]")
+			file := clitest.WriteFile(t, "s.yaml", "schedule: s\nsemaphores: {db: 2}\n"+
+				"jobs: [{name: other, every: 1h, semaphore: db, run: [date]}, {name: a, every: 1h, "+tt.settings+"}]")
 
 			r := clitest.Run(t, "schedule", "check", "-f", file)
 
