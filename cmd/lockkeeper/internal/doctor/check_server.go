@@ -235,6 +235,9 @@ func checkPassword(f *Facts) []Finding {
 		return !strings.HasPrefix(a, "127.") && a != "::1"
 	})
 	switch {
+	case f.HasPasswordInFlag:
+		return problem(Note, "the Redis password is on the command line", "other users on this host can see it with ps",
+			"remove it from --redis, here and in your services, and use --redis-password-file")
 	case !f.Network.NoPassword:
 		return pass("Redis requires a password")
 	case !f.Network.Local:

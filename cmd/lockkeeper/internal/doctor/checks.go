@@ -51,6 +51,9 @@ var checks = []struct {
 	{"sessions", checkSessions},
 	{"commits", checkCommits},
 	{"crontab", checkCrontab},
+	{"job", checkJob},
+	{"status", checkStatus},
+	{"standby", checkStandby},
 }
 
 func checkCrontab(f *Facts) []Finding {

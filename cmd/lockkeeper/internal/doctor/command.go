@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
@@ -26,8 +25,11 @@ type doctorFlags struct {
 	hasFile  bool // a config file or crontab determines ttl, unless --ttl is set
 	schedule bool
 	json     bool
+	strict   bool
 
-	cronFile string // see Facts.CronFile
+	cronFile          string           // see Facts.CronFile
+	scheduleFile      *config.Schedule // nil unless the file is a schedule or crontab
+	hasPasswordInFlag bool
 }
 
 // Command returns the doctor command.
@@ -38,28 +40,36 @@ func Command(a *cli.App) *cobra.Command {
 		Short: "Diagnose problems with your Redis setup and suggest fixes",
 		Long: `Check a Redis server's settings, permissions, replicas, clocks, latency and keys for problems
 that put locks or pending changes at risk. Findings are sorted by severity, and come with an
-explanation and a suggested fix. Pass a flush config file to also check the job's permissions and
-database, or a schedule config file or crontab to check the scheduler's permissions.
+explanation and a suggested fix.
+
+Pass a config file or crontab to also check the job: its permissions, settings, status and
+standbys. For a flush job, doctor compares the mappings with the tables and a sample of the data.
 
 The checks take a few seconds. Doctor acquires, renews and releases a randomly named lock, tests
 failover flags before recommending them, and deletes its test keys. It also reports what it was
 not allowed to check, such as the settings of a managed service.
 For the list of checks, see docs/operations/redis.md#doctor.
 
-Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis is unreachable.`,
+Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis is unreachable.
+With --strict, warnings also exit with 1. Notes never do.`,
 		Example: `  lockkeeper doctor
   lockkeeper doctor --redis rediss://redis.example.com:6380 --ttl 3s
   lockkeeper doctor -f players.yaml            # a flush job
   lockkeeper doctor -f nightly.yaml            # a schedule
+  lockkeeper doctor -f players.yaml --strict   # in a deploy pipeline
   lockkeeper doctor --crontab /etc/lockkeeper/reports.crontab
   lockkeeper doctor --json | jq '.findings[] | select(.level == "serious")'`,
-		Args: cli.NoArgs,
+		Args: func(c *cobra.Command, args []string) error {
+			f.hasPasswordInFlag = a.HasPasswordInFlag()
+			return cli.NoArgs(c, args)
+		},
 		RunE: func(c *cobra.Command, _ []string) error { return run(a, c, &f) },
 	}
 	cli.AddFileFlag(c, "flush or schedule")
 	schedulecmd.AddCrontabFlags(c)
 	c.Flags().DurationVar(&f.ttl, "ttl", lockkeeper.DefaultTTL, "lock TTL to check against; with -f, defaults to the TTL in the config file")
 	c.Flags().BoolVar(&f.schedule, "schedule", false, "also check the permissions that schedulers need")
+	c.Flags().BoolVar(&f.strict, "strict", false, "exit with 1 on warnings too")
 	cli.AddJSONFlag(c, &f.json)
 	return c
 }
@@ -103,11 +113,13 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return s.Explain(err)
 	}
 
-	return printReport(a, Diagnose(facts...), f.json)
+	report := Diagnose(facts...)
+	report.isStrict = f.strict
+	return printReport(a, report, f.json)
 }
 
-// addCommonFacts runs the trials and inspects the database. It copies the trial results to every server's facts, so
-// that findings aren't attributed to a single server.
+// addCommonFacts runs the trials and inspects the database and the job. It copies the results to every server's
+// facts, so that findings aren't attributed to a single server.
 func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
 	var trials Trials
 	var follow Follow
@@ -126,7 +138,20 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 		facts[0].Database = inspectDatabase(ctx, a, j, conn)
 	}
 
+	var flushJob *FlushJob
+	var schedule *Schedule
+	switch {
+	case facts[0].Info.isSentinel():
+	case j != nil && facts[0].Database.OpenErr == nil:
+		flushJob = inspectFlushJob(ctx, a, s, conn, j)
+	case f.scheduleFile != nil:
+		schedule = inspectSchedule(ctx, a, s, conn, f.scheduleFile)
+	}
+
 	for _, server := range facts {
+		server.FlushJob = flushJob
+		server.Schedule = schedule
+		server.HasPasswordInFlag = f.hasPasswordInFlag
 		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
 		server.UnsupportedStreams = unsupportedStreams
 		server.DB = s.Options().DB
@@ -144,6 +169,7 @@ func loadConfig(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 		f.schedule, f.hasFile = true, true
 		if err == nil {
 			f.cronFile = crontab.Crontab.CronFile
+			f.scheduleFile = crontab
 		}
 
 		return nil, err
@@ -167,6 +193,7 @@ func loadConfig(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 		}
 
 		ttl, f.schedule = s.TTL, true
+		f.scheduleFile = s
 	} else {
 		if j, err = flushfile.Parse(a, name, data); err != nil {
 			return nil, err
@@ -247,10 +274,10 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 	if asJSON {
 		err = cli.PrintJSON(a.Stdout, r)
 	} else {
-		err = r.Print(a.Stdout, min(width, 100), screen.Color)
+		err = r.Print(a.Stdout, cli.Layout{Width: width, Height: cli.LayoutOf(a.Stdout).Height}, screen.Color)
 	}
 
-	if err == nil && r.Verdict == Serious {
+	if err == nil && r.fails() {
 		err = cli.Exit(cli.ExitFailed, nil)
 	}
 
@@ -282,10 +309,7 @@ func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, c
 	if d.FenceErr = sink.SQL.Check(ctx); d.FenceErr == nil {
 		d.TablesErr = sink.CheckMappings(ctx)
 		d.Previous = previousDatabase(ctx, a, j, conn, sink)
-		cfg := j.Flush()
-		cfg.Prefix = a.KeyPrefix()
-		cfg.Logger = slog.New(slog.DiscardHandler)
-		if engine, err := flush.New(conn, sink, cfg); err == nil {
+		if engine, err := newEngine(a, conn, sink, j); err == nil {
 			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // checkPermissions reports missing permissions
 			if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
 				d.AcceptRestored = j.Command("resume --accept-restored")

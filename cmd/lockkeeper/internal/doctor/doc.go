@@ -1,4 +1,4 @@
-// Package doctor diagnoses problems with a Redis server, or a flush job's database, that would affect Lockkeeper.
+// Package doctor diagnoses problems with a Redis server, and with the flush job or schedule that uses it.
 //
 //	facts, err := doctor.Inspect(ctx, doctor.Target{Redis: rdb, Conn: conn, TTL: ttl})
 //	report := doctor.Diagnose(facts)

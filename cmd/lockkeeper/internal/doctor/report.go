@@ -42,7 +42,12 @@ type Report struct {
 	Findings []Finding `json:"findings"`           // most severe first
 	Rule     string    `json:"acl_rule"`           // the command that creates a least-privilege user
 	At       time.Time `json:"at"`
+
+	isStrict bool // warnings fail the command too
 }
+
+// fails reports whether the command should exit with an error.
+func (r *Report) fails() bool { return r.Verdict == Serious || r.isStrict && r.Verdict == Warning }
 
 // Diagnose runs all checks on the facts of each primary. The first element also holds the facts that aren't specific to
 // a server, such as the flush job's database.

@@ -1,0 +1,118 @@
+package doctor
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
+
+// checkJob reports likely mistakes in the config file. None is serious, because doctor can't know the author's intent.
+func checkJob(f *Facts) []Finding {
+	var findings []Finding
+	switch {
+	case f.FlushJob != nil:
+		findings = checkMappings(f)
+	case f.Schedule != nil:
+		findings = checkScheduledJobs(f.Schedule)
+	default:
+		return nil
+	}
+
+	if len(findings) == 0 {
+		return pass("no likely mistakes found in the config file")
+	}
+
+	return findings
+}
+
+func checkMappings(f *Facts) (findings []Finding) {
+	job := f.FlushJob
+	if job.FindingsErr != nil {
+		return problem(Note, "could not check the mappings of "+job.Name+": "+oneLine(job.FindingsErr),
+			"a wrong mapping may go unnoticed", "preview the job's writes", f.FlushOrigin.Command("plan"))
+	}
+
+	hasNamedDatabases := false
+	for _, found := range job.Findings {
+		what := cmp.Or(found.Mapping, job.Name) + ": " + found.Problem
+		if found.Kind == flushstate.KindNoKeys && !hasNamedDatabases {
+			what += " (" + job.Databases + ")"
+			hasNamedDatabases = true
+		}
+
+		findings = append(findings, problem(warningIf(found.IsWarning), what, found.Consequence, found.Remedy)...)
+	}
+
+	return findings
+}
+
+func checkScheduledJobs(s *Schedule) (findings []Finding) {
+	for _, found := range s.Findings {
+		what := found.Problem
+		if found.Job != "" {
+			what = found.Job + ": " + what
+		}
+
+		findings = append(findings, problem(warningIf(found.IsWarning), what, found.Consequence, found.Remedy)...)
+	}
+
+	return slices.Concat(findings, checkTimeouts(s.File), checkPings(s.File))
+}
+
+// timeoutCall matches a call of timeout(1), which is how a crontab entry limits its run time.
+var timeoutCall = regexp.MustCompile(`(?:^|[\s/;&|(])timeout(?:\s|$)`)
+
+func checkTimeouts(file *config.Schedule) []Finding {
+	var jobs Sample
+	for i := range file.Jobs {
+		j := &file.Jobs[i]
+		if j.Timeout == 0 && j.MaxHold == 0 && !slices.ContainsFunc(j.Args, timeoutCall.MatchString) {
+			jobs.add(j.Name)
+		}
+	}
+
+	if jobs.N == 0 {
+		return nil
+	}
+
+	fix := `give each job a limit, such as "timeout: 1h"`
+	if file.Crontab != nil {
+		fix = `start each command with a limit, such as "timeout 1h", or move the jobs to a config file`
+	}
+
+	const why = "a run that hangs blocks the job's later runs, and passes the default health check if it is the first"
+	return problem(Note, "no timeout for "+jobs.String(), why, fix)
+}
+
+func checkPings(file *config.Schedule) []Finding {
+	var jobs Sample
+	for i := range file.Jobs {
+		if file.Jobs[i].Ping == nil {
+			jobs.add(file.Jobs[i].Name)
+		}
+	}
+
+	if jobs.N == 0 {
+		return nil
+	}
+
+	fix := `add "ping: URL" to each job`
+	if file.Crontab != nil {
+		fix = `move the jobs to a config file and add "ping: URL"`
+	}
+
+	const why = "if all schedulers are down, only an external monitor can alert you"
+	return problem(Note, "no ping for "+jobs.String(), why, fix+", unless you already alert on health checks or metrics")
+}
+
+// warningIf returns Warning if there is evidence of a mistake, and Note otherwise.
+func warningIf(hasEvidence bool) Level {
+	if hasEvidence {
+		return Warning
+	}
+
+	return Note
+}

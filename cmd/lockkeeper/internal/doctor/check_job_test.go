@@ -1,0 +1,116 @@
+package doctor_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+)
+
+// writeSamples sends each command 20 times, replacing # with the numbers from 1 to 20.
+func writeSamples(t *testing.T, server *redistest.Server, commands ...string) {
+	t.Helper()
+	for _, command := range commands {
+		for id := 1; id <= 20; id++ {
+			server.Do(t, strings.Fields(strings.ReplaceAll(command, "#", strconv.Itoa(id)))...)
+		}
+	}
+}
+
+func execSQL(t *testing.T, url, statements string) {
+	t.Helper()
+	db, _, err := sqlopen.Open(t.Context(), url)
+	require.NoError(t, err)
+	defer db.Close()
+
+	for statement := range strings.SplitSeq(statements, ";") {
+		_, err := db.ExecContext(t.Context(), statement)
+		require.NoError(t, err, statement)
+	}
+}
+
+func startWorker(t *testing.T, env []string, file string) *clitest.Process {
+	t.Helper()
+	worker := clitest.Start(t, env, "flush", "run", "--migrate", "-f", file)
+	worker.WaitForLog("term began")
+	return worker
+}
+
+func startScheduler(t *testing.T, env []string, flag, file string) {
+	t.Helper()
+	clitest.Start(t, env, "schedule", "run", flag, file)
+	redistest.WaitFor(t, "the scheduler has registered", func() bool {
+		return clitest.RunWithEnv(t, env, "schedule", "ls", "--check", flag, file).Code == cli.ExitOK
+	})
+}
+
+func TestDoctorChecksScheduledJobs(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	file := clitest.WriteFile(t, "s.yaml", `schedule: s
+semaphores: {db: 1, spare: 1}
+jobs:
+  - {name: a, every: 1h, run: [/nowhere/report], ping: "http://`+clitest.ClosedAddr()+`/a"}
+  - {name: b, every: 1h, timeout: 1m, semaphore: db, shell: lockkeeper run db -- date}
+  - {name: c, every: 1h, shell: timeout 1m date}
+  - {name: d, every: 1h, shell: backup --timeout 5}
+`)
+	clitest.Run(t, "schedule", "pause", "c", "--reason", "audit", "-f", file, "--redis", server.URL()).Assert(t, cli.ExitOK, "", "")
+
+	report := diagnose(t, cli.ExitOK, "-f", file, "--redis", server.URL())
+
+	assertFinding(t, report, "job", doctor.Note, "a: /nowhere/report isn't on this host")
+	assertFinding(t, report, "job", doctor.Warning, "b: the command acquires db again")
+	assertFinding(t, report, "job", doctor.Note, "no job uses the semaphore spare")
+	assertFinding(t, report, "job", doctor.Note, `no timeout for "a", "d"`)
+	assertFinding(t, report, "job", doctor.Note, `no ping for "b", "c", "d"`)
+	assertFinding(t, report, "status", doctor.Note, "lockkeeper schedule resume")
+	assertFinding(t, report, "standby", doctor.Note, "no scheduler is running s")
+
+	restrictedURL := clitest.CreateUser(t, server, clitest.MinimalPermissions(t)...)
+	report = diagnose(t, cli.ExitFailed, "-f", file, "--redis", restrictedURL)
+
+	assertFinding(t, report, "status", doctor.Note, "could not read the status of s")
+	assertFinding(t, report, "job", doctor.Note, "no timeout")
+}
+
+func TestDoctorAcceptsCrontabWithoutJobs(t *testing.T) {
+	t.Parallel()
+	crontab := clitest.WriteFile(t, "boot", "@reboot true\n")
+
+	report := diagnose(t, cli.ExitOK, "--crontab", crontab, "--redis", redistest.Start(t).URL())
+
+	assertFinding(t, report, "job", doctor.Note, "@reboot applies to a single host")
+	assert.NotContains(t, fmt.Sprint(report), "no scheduler")
+}
+
+func TestDoctorWarnsOfParkedEntries(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings("")
+	env.Server.Do(t, "RPUSH", "log", "not JSON")
+	clitest.Start(t, nil, env.Args("run")...)
+	redistest.WaitFor(t, "the entry is parked", func() bool { return strings.Contains(env.Flush("status").Stdout, "PARKED") })
+
+	report := diagnose(t, cli.ExitOK, "-f", env.File, "--redis", env.Server.URL())
+
+	assertFinding(t, report, "status", doctor.Warning, "lockkeeper flush parked ls -f ")
+	assertFinding(t, report, "standby", doctor.Note, "only one worker is running players")
+}
+
+func TestDoctorAcceptsPasswordFromEnvironment(t *testing.T) {
+	t.Parallel()
+	addr := redistest.Start(t, redistest.Args("--requirepass", "secret")).Addr()
+	for _, variable := range []string{"LOCKKEEPER_REDIS_PASSWORD=secret", "LOCKKEEPER_REDIS=redis://:secret@" + addr} {
+		report := diagnoseWithEnv(t, []string{variable}, cli.ExitOK, "--redis", "redis://"+addr)
+
+		assertFinding(t, report, "password", doctor.OK, "Redis requires a password")
+	}
+}

@@ -1,0 +1,129 @@
+package doctor
+
+import (
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+)
+
+// checkStatus repeats what flush status or schedule ls reports. States that fail a health check are warnings.
+func checkStatus(f *Facts) []Finding {
+	var findings []Finding
+	switch job, schedule := f.FlushJob, f.Schedule; {
+	case job != nil && job.StatusErr != nil:
+		return unknownStatus(job.Name, job.StatusErr)
+	case schedule != nil && schedule.StatusErr != nil:
+		return unknownStatus(schedule.File.Name, schedule.StatusErr)
+	case job != nil:
+		findings = append(describeStates(job.Name, job.Status.States), describeUnwrittenData(f)...)
+	case schedule != nil && schedule.Status != nil:
+		findings = describeStates(schedule.File.Name, schedule.Status.States)
+	default:
+		return nil
+	}
+
+	if len(findings) == 0 {
+		return pass("no failures or pauses are recorded")
+	}
+
+	return findings
+}
+
+func unknownStatus(name string, err error) []Finding {
+	return problem(Note, "could not read the status of "+name+": "+oneLine(err),
+		"failures, pauses and standbys were not checked", "fix the cause, and run doctor again")
+}
+
+func describeStates(name string, states []monitor.State) (findings []Finding) {
+	for _, state := range monitor.WithoutImplied(states) {
+		switch state.Name {
+		case monitor.StateOK:
+			continue
+		case monitor.StateInactive, monitor.StateNoProcess:
+			continue // normal before a deploy; see checkStandby
+		case monitor.StateBehind, monitor.StateScanning:
+			if !state.Fails {
+				continue // healthy jobs have short delays too
+			}
+		}
+
+		finding := Finding{
+			Level: warningIf(state.Fails),
+			What:  name + ": " + state.Headline(),
+			Fix:   strings.TrimSuffix(state.Do.Advice, ":"),
+		}
+		if state.Fails {
+			finding.Why = "the health check fails until this is resolved"
+		}
+
+		if state.Do.Command != "" {
+			finding.Commands = []string{state.Do.Command}
+		}
+
+		findings = append(findings, finding)
+	}
+
+	return findings
+}
+
+// describeUnwrittenData returns notes about data that a flush job has lost or discarded without failing a health check.
+func describeUnwrittenData(f *Facts) (findings []Finding) {
+	s := f.FlushJob.Status
+	if n := len(s.Losses); n > 0 {
+		findings = problem(Note, s.Job+": "+s.DescribeLoss(s.Losses[n-1]), "",
+			"review the recent losses", f.FlushOrigin.Command("status"))
+	}
+
+	if w := s.Worker(); w != nil && w.Total.Dropped > 0 {
+		what := s.Job + ": the active worker has dropped " + plural(int64(w.Total.Dropped), "value", "values") +
+			" without a matching row, and written " + plural(int64(w.Total.Upserts), "row", "rows")
+		findings = append(findings, problem(Note, what, "dropped values can't be recovered",
+			"unless those rows were deleted, check the table and key of each mapping with no_row: drop")...)
+	}
+
+	for _, note := range s.DiscardNotes() {
+		findings = append(findings, Finding{Level: Note, What: note})
+	}
+
+	return findings
+}
+
+// checkStandby counts the processes that run the config file. Too few is only a note, because doctor also runs before
+// and during a deploy.
+func checkStandby(f *Facts) []Finding {
+	switch job, schedule := f.FlushJob, f.Schedule; {
+	case job != nil && job.Status != nil && !job.Status.IsReplaced():
+		return describeProcesses(countWorkers(job.Status), "worker", job.Name)
+	case schedule != nil && schedule.Status != nil:
+		return describeProcesses(len(schedule.Status.Processes), "scheduler", schedule.File.Name)
+	}
+
+	return nil
+}
+
+func countWorkers(s *monitor.Flush) (n int) {
+	for i := range s.Processes {
+		if s.Processes[i].Role != monitor.RoleSilent {
+			n++
+		}
+	}
+
+	if n == 0 && s.Active != nil && !s.Active.Foreign {
+		return 1 // a custom flush loop sends no reports
+	}
+
+	return n
+}
+
+func describeProcesses(n int, noun, name string) []Finding {
+	const ifStarted = "; if you already have, compare its Redis URL, --prefix and config file with these"
+	switch n {
+	case 0:
+		return problem(Note, "no "+noun+" is running "+name, "no work is done until one starts", "start a "+noun+ifStarted)
+	case 1:
+		return problem(Note, "only one "+noun+" is running "+name, "no standby takes over if it fails",
+			"start a second "+noun+ifStarted)
+	}
+
+	return pass("%d %ss are running %s", n, noun, name)
+}

@@ -1,0 +1,106 @@
+package doctor
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/schedulecmd"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+)
+
+// jobTimeout limits the inspection of a job if a server stops responding. Searches have shorter limits of their own.
+const jobTimeout = 15 * time.Second
+
+// A FlushJob holds what flush check, plan and status know about the job in the config file.
+type FlushJob struct {
+	Name        string
+	Findings    []flush.Finding
+	FindingsErr error
+	Databases   string         // see cli.Server.DescribeDatabases
+	Status      *monitor.Flush // nil if StatusErr is set
+	StatusErr   error
+}
+
+// A Schedule holds what schedule check and ls know about the config file or crontab.
+type Schedule struct {
+	File      *config.Schedule
+	Findings  []schedulecmd.Finding
+	Status    *monitor.Schedule // nil if StatusErr is set, or the file has no jobs
+	StatusErr error
+}
+
+func inspectFlushJob(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition) *FlushJob {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+
+	sink, err := j.Open(ctx)
+	if err != nil {
+		return &FlushJob{Name: j.Job, FindingsErr: err, StatusErr: err}
+	}
+	defer sink.Close()
+
+	engine, err := newEngine(a, conn, sink, j)
+	if err != nil {
+		return &FlushJob{Name: j.Job, FindingsErr: err, StatusErr: err}
+	}
+
+	job := &FlushJob{Name: j.Job, Databases: s.DescribeDatabases(ctx)}
+	job.StatusErr = withObserver(ctx, a, conn, j.TTL, func(locks *lockkeeper.Client) error {
+		lock, err := locks.Inspect(ctx, flush.LockName(j.Job))
+		if err != nil {
+			return err
+		}
+
+		status, err := engine.Status(ctx)
+		if err != nil {
+			return err
+		}
+
+		job.Status = monitor.NewFlush(j.Origin(), j.Job, status, lock, time.Now())
+		return nil
+	})
+	job.Findings, job.FindingsErr = engine.Diagnose(ctx)
+	return job
+}
+
+func inspectSchedule(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, file *config.Schedule) *Schedule {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+
+	schedule := &Schedule{File: file, Findings: schedulecmd.Diagnose(file, a.Clock())}
+	if len(file.Jobs) == 0 {
+		return schedule
+	}
+
+	schedule.StatusErr = withObserver(ctx, a, conn, file.TTL, func(locks *lockkeeper.Client) (err error) {
+		schedule.Status, err = schedulecmd.Status(ctx, &cli.Console{App: a, Server: s, Locks: locks}, file)
+		return err
+	})
+	return schedule
+}
+
+// newEngine returns an engine that doesn't log.
+func newEngine(a *cli.App, conn lockkeeper.Conn, sink *flushfile.Sink, j *flushfile.Definition) (*flush.Engine, error) {
+	cfg := j.Flush()
+	cfg.Prefix = a.KeyPrefix()
+	cfg.Logger = slog.New(slog.DiscardHandler)
+	return flush.New(conn, sink, cfg)
+}
+
+// withObserver calls read with a client that ignores the failover flags, which may be invalid and have their own check.
+func withObserver(ctx context.Context, a *cli.App, conn lockkeeper.Conn, ttl time.Duration, read func(*lockkeeper.Client) error) error {
+	cfg := lockkeeper.Config{Prefix: a.KeyPrefix(), TTL: ttl, Logger: slog.New(slog.DiscardHandler)}
+	locks, err := lockkeeper.New(conn, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = locks.Close(ctx) }() // the client holds no lock
+
+	return read(locks)
+}

@@ -1,0 +1,53 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+)
+
+func TestTallReportEndsWithWarnings(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name             string
+		warnings, height int
+		wantLast         string // "" if there must be no summary
+	}{
+		{name: "pipe", warnings: 30},
+		{name: "fits", warnings: 2, height: 100},
+		{name: "only notes", height: 24},
+		{name: "whole headlines", warnings: 2, height: 24, wantLast: "word end"},
+		{name: "shortened headlines", warnings: 21, height: 24, wantLast: "word..."},
+		{name: "too many", warnings: 30, height: 24, wantLast: "and 10 more"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r := &Report{Verdict: Warning}
+			for i := range tt.warnings + 10 {
+				what := fmt.Sprintf("mapping%d: %send", i, strings.Repeat("word ", 20))
+				r.Findings = append(r.Findings, Finding{Check: "job", Level: warningIf(i < tt.warnings), What: what})
+			}
+
+			var out strings.Builder
+			require.NoError(t, r.Print(&out, cli.Layout{Width: 80, Height: tt.height}, false))
+
+			_, summary, hasSummary := strings.Cut(out.String(), "\nSummary")
+			assert.Equal(t, hasSummary, tt.wantLast != "")
+			if hasSummary {
+				assert.Contains(t, summary, "WARNING  job: mapping0: ")
+				assert.Contains(t, summary, tt.wantLast+"\nverdict")
+				assert.Less(t, strings.Count(summary, "\n"), tt.height)
+			}
+		})
+	}
+}
+
+func TestStrictFailsOnWarningsButNotNotes(t *testing.T) {
+	t.Parallel()
+	assert.True(t, (&Report{Verdict: Warning, isStrict: true}).fails())
+	assert.False(t, (&Report{Verdict: Note, isStrict: true}).fails())
+	assert.False(t, (&Report{Verdict: Warning}).fails())
+}
