@@ -31,7 +31,7 @@ func checkJob(f *Facts) []Finding {
 func checkMappings(f *Facts) (findings []Finding) {
 	job := f.FlushJob
 	if job.FindingsErr != nil {
-		return problem(Note, "could not check the mappings of "+job.Name+": "+oneLine(job.FindingsErr),
+		findings = problem(Note, "could not check all mappings of "+job.Name+": "+oneLine(job.FindingsErr),
 			"a wrong mapping may go unnoticed", "preview the job's writes", f.FlushOrigin.Command("plan"))
 	}
 

@@ -1,6 +1,7 @@
 package schedulecmd
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -56,7 +57,7 @@ func findSharedFileLocks(s *config.Schedule) (findings []Finding) {
 
 	remedy := `define "semaphores: {NAME: 1}", and add "semaphore: NAME" to each job`
 	if s.Crontab != nil {
-		remedy = "replace flock in each entry with lockkeeper run NAME --redis URL -- COMMAND"
+		remedy = "replace each flock with lockkeeper run NAME --redis URL -- COMMAND"
 	}
 
 	for _, file := range exclusive {
@@ -67,7 +68,7 @@ func findSharedFileLocks(s *config.Schedule) (findings []Finding) {
 
 		var names []string
 		for _, job := range jobs {
-			names = append(names, job.Name)
+			names = append(names, cmp.Or(job.Source, job.Name))
 		}
 
 		findings = append(findings, Finding{
