@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A wrapper is a redis.UniversalClient that delegates to another: an application's struct, or a redis.AutoPipeliner.
@@ -75,8 +76,9 @@ func delegateOf(wrapper redis.Cmdable) redis.Cmdable {
 
 // hiddenServersError returns the error for an action that needs the client that unwrap didn't find.
 func (c *Conn) hiddenServersError(action string) error {
-	return fmt.Errorf("can't %s through %T, which hides its servers; "+
-		"pass goredisconn.New a *redis.Client, a *redis.ClusterClient or a struct that embeds one", action, c.rdb)
+	return fmt.Errorf("can't %s through %T: %w; "+
+		"pass goredisconn.New a *redis.Client, a *redis.ClusterClient or a struct that embeds one",
+		action, c.rdb, script.ErrHiddenServers)
 }
 
 // checkBypass returns an error if EvalWait, which has to bypass a wrapper, would use different Redis keys than other

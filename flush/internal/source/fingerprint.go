@@ -53,9 +53,7 @@ func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
 
 // readOwnFingerprint covers only the job's own slot, so that migrations of other slots don't delay a walk.
 func (r *Redis) readOwnFingerprint(ctx context.Context) *fingerprint {
-	// A cluster rejects a request for two missing keys while their slot is migrating.
-	missingKeys := []string{r.job.OwnKey + ":lk-probe", r.job.OwnKey + ":other:lk-probe"}
-	_, err := r.runScript(ctx, slotsScript, missingKeys)
+	_, err := r.runScript(ctx, slotsScript, r.ownRoutingKeys())
 	isMoving := script.IsSlotMoving(err)
 
 	info, _ := r.ReadInfo(ctx, r.job.OwnKey, "server")

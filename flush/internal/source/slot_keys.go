@@ -56,3 +56,14 @@ func findTagNumbers(prefix string) []int32 {
 func (r *Redis) keyOfSlot(slot uint16) string {
 	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
 }
+
+// routingKeys returns two routing keys for a slot. While the slot is migrating, a cluster rejects a request for two
+// missing keys, whereas it redirects a request for one.
+func (r *Redis) routingKeys(slot uint16) []string {
+	return []string{r.keyOfSlot(slot), r.KeyInSlot(slot, "walk:other:lk-witness")}
+}
+
+// ownRoutingKeys is routingKeys for the job's own slot.
+func (r *Redis) ownRoutingKeys() []string {
+	return []string{r.job.OwnKey + ":lk-probe", r.job.OwnKey + ":other:lk-probe"}
+}

@@ -96,7 +96,7 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
 	before := r.readFingerprint(ctx, patterns)
 
-	if err := r.scanCluster(ctx, globOf(patterns), w); err != nil {
+	if err := r.scanCluster(ctx, patterns, w); err != nil {
 		return err
 	}
 	if err := r.checkNoKeysMoved(ctx, patterns, before); err != nil {

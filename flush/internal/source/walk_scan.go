@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"math/bits"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -16,14 +17,21 @@ const (
 	walkStepBytes = 512 << 10 // total size of the matching key names
 )
 
-// scanCluster scans all primaries that the Redis client lists, and passes the keys that match glob to w.
-func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
+// scanCluster scans all primaries that the Redis client lists, and passes the keys that may match to w.
+func (r *Redis) scanCluster(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
 	conn, err := r.clusterConn()
 	if err != nil {
 		return err
 	}
 	w.progress = unknownProgress
-	for key, err := range script.Scan(ctx, conn, glob) {
+	for key, err := range script.Scan(ctx, conn, globOf(patterns)) {
+		if errors.Is(err, script.ErrHiddenServers) {
+			err := r.scanHiddenPrimaries(ctx, patterns, w)
+			if script.IsSlotMoving(err) {
+				return errIncompleteWalk
+			}
+			return err
+		}
 		if err != nil {
 			return r.wrapError(err)
 		}
@@ -34,10 +42,29 @@ func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 	return nil
 }
 
+// scanHiddenPrimaries reaches the primaries through routing keys, for a client that can't list them. Even a job that
+// relies on marks has to scan after a database restore, and to find stranded marks.
+func (r *Redis) scanHiddenPrimaries(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
+	if r.areInOwnSlot(patterns) {
+		return r.scanServer(ctx, r.ownRoutingKeys(), patterns, w)
+	}
+
+	ranges, err := r.queryClusterSlots(ctx)
+	if err != nil {
+		return err
+	}
+	for _, slot := range script.LastSlots(ranges) {
+		if err := r.scanServer(ctx, r.routingKeys(slot), patterns, w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // scanServer scans one server with walk.lua, and passes the keys that it finds to w.
 //
-// Without a cluster, routingKeys is nil. On a cluster, it holds a Redis key that directs the script to a node that
-// scanCluster misses: clients don't list a node that is still importing its first hash slot.
+// Without a cluster, routingKeys is nil. On a cluster, it directs the script to a node that the client doesn't list,
+// such as one that is still importing its first hash slot.
 func (r *Redis) scanServer(
 	ctx context.Context, routingKeys []string, patterns []*rows.Pattern, w *walker,
 ) error {

@@ -17,6 +17,9 @@ var ErrClientClosed = errors.New("close the Lockkeeper client before the Redis c
 // ErrConnTimedOut means that a shared connection timed out, possibly while waiting for the reply to an earlier request.
 var ErrConnTimedOut = errors.New("the connection was closed because it stopped responding")
 
+// ErrHiddenServers means that an adapter can't address individual servers, although requests with a key reach them.
+var ErrHiddenServers = errors.New("the client hides its servers")
+
 // ContextError wraps a Redis client's error so that it matches ctx's error if and only if ctx is done or past its
 // deadline. A client can time out just before ctx does. It can also return another context's error, from its own dial
 // timeout or from another call on the same connection. adapter is the package name that prefixes the message.
