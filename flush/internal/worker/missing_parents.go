@@ -55,7 +55,11 @@ func (h *missingParentHandler) handleAll(ctx context.Context) (found bool, err e
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 
-	missingByChange := h.session.sink.SQL.DiagnoseMissingParents(ctx, h.tx.changes, h.tx.err)
+	missingByChange, partlyChecked := h.session.sink.SQL.DiagnoseMissingParents(ctx, h.tx.changes, h.tx.err)
+	for _, r := range partlyChecked {
+		h.session.watchParentTables(ctx, h.batch, r)
+	}
+
 	isLinked := h.findLinked(ctx)
 	for i, missing := range missingByChange {
 		change := h.tx.changes[i]

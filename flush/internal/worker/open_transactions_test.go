@@ -40,14 +40,12 @@ func newEnvWithWitness(t *testing.T) *flushtest.Env {
 	return env
 }
 
-// The transaction commits after the worker has missed its row, but before the worker lists the open transactions.
-func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
-	t.Parallel()
-	testcost.Long(t, "the other tests that wait for all attempts")
-	env := newEnvWithWitness(t)
-	tx := env.HoldLocks("INSERT INTO post (id) VALUES (7)")
-
-	var isCommitDue atomic.Bool
+// startWorkerThatCommits starts a worker. Once isCommitDue is set, tx commits just before the worker next lists the
+// open transactions.
+func startWorkerThatCommits(env *flushtest.Env, tx *sql.Tx) (isCommitDue *atomic.Bool) {
+	t := env.T
+	t.Helper()
+	isCommitDue = new(atomic.Bool)
 	config, err := pgx.ParseConfig(env.Database.URL)
 	env.RequireNoError(err)
 	config.Tracer = beforeQuery(func(query pgx.TraceQueryStartData) {
@@ -58,6 +56,16 @@ func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
 	pool := stdlib.OpenDB(*config)
 	t.Cleanup(func() { _ = pool.Close() })
 	env.StartWorker("a", env.NewSink(pool), nil)
+	return isCommitDue
+}
+
+// The transaction commits after the worker has missed its row, but before the worker lists the open transactions.
+func TestParentCommittedRightAfterItsLookupIsFound(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	env := newEnvWithWitness(t)
+	tx := env.HoldLocks("INSERT INTO post (id) VALUES (7)")
+	isCommitDue := startWorkerThatCommits(env, tx)
 
 	env.Do("RPUSH", "events", `{"post":7,"n":1}`)
 	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "1")
@@ -120,4 +128,44 @@ func TestEntryWaitsForBothUncommittedParents(t *testing.T) {
 			env.AssertRows("SELECT post, n FROM event", "7 7")
 		})
 	}
+}
+
+// The worker only notices that the author is missing once the post exists, when nothing else keeps the entry waiting.
+func TestEntryWaitsForUncommittedParentThatCantBeLookedUp(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	env := newEnvWithWitness(t)
+	env.Exec("CREATE TABLE author (id double precision PRIMARY KEY)", // a lookup needs columns of the same format
+		"ALTER TABLE event ADD FOREIGN KEY (n) REFERENCES author")
+	post := env.HoldLocks("INSERT INTO post VALUES (7)")
+	author := env.HoldLocks("INSERT INTO author VALUES (7)")
+	isCommitDue := startWorkerThatCommits(env, post)
+	env.Do("RPUSH", "events", `{"post":7,"n":7}`)
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "1")
+	env.Do("RPUSH", "others", `{"post":9,"n":1}`)
+	env.WaitForStatus("the minimum wait has passed", func(s flush.Status) bool { return droppedCount(s) > 0 })
+
+	isCommitDue.Store(true)
+	env.WaitForRows("SELECT id FROM post WHERE id = 7", "7")
+	env.Do("RPUSH", "others", `{"post":9,"n":1}`)
+	env.WaitForStatus("another orphan is dropped", func(s flush.Status) bool { return droppedCount(s) > 1 })
+	env.RequireNoError(author.Commit())
+
+	env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
+	env.AssertRows("SELECT post, n FROM event", "7 7")
+}
+
+func TestOrphanIgnoresTransactionsOfOtherParentTables(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the other tests that wait for all attempts")
+	env := newEnvWithWitness(t)
+	env.Exec("ALTER TABLE event ADD id serial UNIQUE", "ALTER TABLE event ADD FOREIGN KEY (n) REFERENCES event (id)",
+		"CREATE TABLE author (id bigint PRIMARY KEY)", "INSERT INTO author VALUES (1)",
+		"ALTER TABLE event ADD FOREIGN KEY (n) REFERENCES author")
+	env.HoldLocks("INSERT INTO author VALUES (7)")
+	env.StartWorker("a", env.Sink, nil)
+
+	env.Do("RPUSH", "events", `{"post":9,"n":1}`)
+
+	env.WaitForStatus("the orphan is dropped", func(s flush.Status) bool { return droppedCount(s) > 0 })
 }
