@@ -26,6 +26,7 @@ const maxDepth = 20
 type reader struct {
 	file   string
 	lines  []string // of the file
+	levels []level  // of this kind of file
 	errors []Error
 	keys   []*node // the setting "keys" of each mapping
 }
@@ -150,7 +151,7 @@ func (r *reader) object(n *node, what string, known ...string) map[string]entry 
 	byName := make(map[string]entry)
 	for _, e := range r.entries(n, what) {
 		if !slices.Contains(known, e.name) {
-			r.failWithHint(e.key, "unknown key %q%s", e.name, suggestion(e.name, known))
+			r.failWithHint(e.key, "unknown key %q%s", e.name, r.unknownKeyHint(e.name, known))
 			// Read a misspelled key as the intended one. Otherwise, later checks would suggest ways to do without that
 			// setting, some of which lose data.
 			e.name = setting.Similar(e.name, known)
@@ -194,14 +195,6 @@ func (r *reader) requireKeys(n *node, entries map[string]entry, format string, n
 			r.fail(n, format, name)
 		}
 	}
-}
-
-func suggestion(name string, known []string) string {
-	if best := setting.Similar(name, known); best != "" {
-		return fmt.Sprintf("; did you mean %q?", best)
-	}
-
-	return "; valid keys: " + strings.Join(known, ", ")
 }
 
 // usualNumber matches the numbers that are rejected where a string is expected. Others, such as 08 and 12e4, are
