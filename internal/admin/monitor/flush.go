@@ -54,6 +54,7 @@ type Flush struct {
 
 	progress     flushstate.Progress
 	mappings     flush.MappingCounts
+	neverMatched []string
 	parkedCauses parkedCauses
 }
 
@@ -161,6 +162,7 @@ func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 		Successor:     s.Successor,
 		Mappings:      s.Recorded,
 		mappings:      s.Mappings,
+		neverMatched:  s.NeverMatched,
 	}
 
 	for _, b := range s.Backlogs {

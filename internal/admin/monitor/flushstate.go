@@ -246,6 +246,16 @@ func (s *Flush) describeLastLoss() string {
 	return "; " + s.DescribeLoss(s.Losses[len(s.Losses)-1])
 }
 
+// LossNote briefly mentions the job's most recent data loss, or returns "" if there is none.
+func (s *Flush) LossNote() string {
+	if len(s.Losses) == 0 {
+		return ""
+	}
+
+	last := s.Losses[len(s.Losses)-1]
+	return "detected a data loss " + text.Duration(max(0, s.At.Sub(last.At))) + " ago"
+}
+
 // DescribeLoss describes what was lost, and when.
 func (s *Flush) DescribeLoss(loss flush.Loss) string {
 	what := loss.Text

@@ -11,7 +11,7 @@ import (
 
 // overviewOf returns the overview of a responsive Redis with one flush job.
 func overviewOf(job *Flush) *Overview {
-	overview := &Overview{Redis: Redis{Answers: true}}
+	overview := &Overview{Redis: Redis{Answers: true}, Flushes: []*Flush{job}}
 	overview.addStates("flush", job.Job, job.States)
 	overview.judge(nil)
 	return overview

@@ -239,6 +239,8 @@ func (f *jobFilter) flushJobs(o *monitor.Overview) flushTable {
 	for _, j := range o.Flushes {
 		if !j.Health().OK {
 			byJob[j.Job] = failing
+		} else if len(j.Losses) > 0 {
+			byJob[j.Job] = max(byJob[j.Job], noteworthy)
 		}
 
 		if f.matches(j.Job, byJob[j.Job]) {

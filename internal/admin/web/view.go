@@ -39,7 +39,7 @@ func markOf(s monitor.State) string {
 	switch {
 	case s.Fails:
 		return "bad"
-	case s.Name == monitor.StateOK:
+	case s.Name == monitor.StateOK && s.Of == "": // an overview's OK names a job only after a data loss
 		return "good"
 	}
 

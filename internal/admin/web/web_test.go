@@ -118,6 +118,7 @@ func TestRoutesReturnStatusAndBody(t *testing.T) {
 		{"/check/schedule/nope", 404, `schedule "nope" not found`},
 		{"/check/flush/players", 503, "NO ACTIVE PROCESS: 1 key pending"},
 		{"/check/flush/players?max_age=-1s", 400, "must be a duration such as 90s"},
+		{"/check/?strict=x", 400, `strict="x": must be true or false`},
 		{"/check/flush/nope", 404, `flush job "nope" not found`},
 		{"/api/v1/status", 200, `{"state":"NO PROCESS","states":[{`},
 		{"/api/v1/locks", 200, `[{"name":"a/b c","holder":{"label":"web-1",`},
@@ -197,7 +198,7 @@ func TestFlushJobsArePagedOnlyOnTheDashboard(t *testing.T) {
 	assert.Equal(t, strings.Count(s.open("/api/v1/status?flush_page=2&q=job1").body, `{"job":`), 60)
 }
 
-func TestPageShowsAdvice(t *testing.T) {
+func TestPagesShowAdviceAndDoubts(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	holder, err := s.locks.Semaphore(flush.LockName("players"), 1, lockkeeper.WithTTL(time.Hour)).Try(t.Context())
@@ -208,8 +209,21 @@ func TestPageShowsAdvice(t *testing.T) {
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
 	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
 	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", inAnHour+report)
+	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:control", "meanings", `[{"mapping":"views","keys":"view:{id}"}]`)
 
 	s.open("/flush/players").requireText("Advice for views: add follow: true")
+	s.open("/flush/players").requireText("views: the last scan found no matching Redis keys")
+	s.open("/").requireText("mapping views has found no Redis keys")
+	for path, want := range map[string]int{
+		"/check/":                          http.StatusOK,
+		"/check/?strict=false":             http.StatusOK,
+		"/check/?strict=true":              http.StatusServiceUnavailable,
+		"/check/flush/players":             http.StatusOK,
+		"/check/flush/players?strict=true": http.StatusServiceUnavailable,
+	} {
+		code, body := s.request(http.MethodGet, baseURL+path)
+		assert.Equal(t, code, want, path, body)
+	}
 }
 
 // Rejecting unknown host names prevents DNS rebinding.

@@ -21,7 +21,7 @@ type Example struct {
 
 // Examples returns all examples, sorted by name.
 func Examples() []Example {
-	examples := slices.Concat(scheduleExamples(), flushExamples())
+	examples := slices.Concat(scheduleExamples(), flushExamples(), overviewExamples())
 	slices.SortFunc(examples, func(a, b Example) int { return strings.Compare(a.Name, b.Name) })
 	return examples
 }

@@ -23,6 +23,19 @@ func AddCheckFlag(c *cobra.Command, check *bool, others ...string) {
 	}
 }
 
+// AddStrictFlag adds --strict to a command that already has --check. condition says what else then fails the check.
+func AddStrictFlag(c *cobra.Command, strict *monitor.Strictness, condition string) {
+	c.Flags().BoolVar((*bool)(strict), "strict", false, "with --check, also fail if "+condition)
+	validateCheck := c.PreRunE
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		if bool(*strict) && !c.Flags().Changed("check") {
+			return Usagef("--strict needs --check")
+		}
+
+		return validateCheck(c, args)
+	}
+}
+
 // Verdict prints the result of a health check. If the check failed, it returns an error that exits with ExitFailed.
 func (a *App) Verdict(v monitor.Verdict) error {
 	// The result is one line even on a terminal, because some monitoring agents allocate one.

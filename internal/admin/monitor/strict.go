@@ -1,0 +1,82 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// A job that does no work can be idle or misconfigured, and only its operator knows which. The signs of this are
+// called doubts. They are shown next to the job, and fail only a strict check.
+
+// States that only a strict check reports.
+const (
+	StateNeverMatched = "NO MATCHING KEYS"
+	StateUnmarked     = "NO CHANGE DETECTION"
+)
+
+// Strictness says whether doubts fail a health check.
+type Strictness bool
+
+// Apply returns v, unless it passes although the check is strict and there are doubts.
+func (s Strictness) Apply(v Verdict, doubts []State) Verdict {
+	if !bool(s) || !v.OK || len(doubts) == 0 {
+		return v
+	}
+
+	return Verdict{Text: doubts[0].Line()}
+}
+
+// Doubts returns a state for each mapping that has no change detection, or has never matched a key.
+func (s *Flush) Doubts() (doubts []State) {
+	w := s.Worker()
+	if w == nil {
+		return nil
+	}
+
+	unmarked := flushstate.UnmarkedFinding()
+	for _, m := range s.Mappings {
+		switch {
+		case slices.Contains(w.unmarked, m.Name):
+			doubts = append(doubts, State{
+				Name: StateUnmarked,
+				Text: "mapping " + text.Line(m.Name) + " detects no changes: the application has never marked its keys",
+				Do:   Fix{Advice: unmarked.Remedy},
+			})
+		case slices.Contains(s.neverMatched, m.Name):
+			doubts = append(doubts, State{
+				Name: StateNeverMatched,
+				Text: fmt.Sprintf("mapping %s has found no Redis keys that match %q yet", text.Line(m.Name), m.Keys),
+				Do:   Fix{Advice: checkPatternAdvice},
+			})
+		}
+	}
+
+	return doubts
+}
+
+// Doubts returns a state for each job whose first run is taking too long.
+func (s *Schedule) Doubts() []State {
+	return slices.DeleteFunc(slices.Clone(s.States), func(state State) bool { return state.Name != StateLongRun })
+}
+
+// JobDoubts is like Doubts for one job.
+func (s *Schedule) JobDoubts(name string) []State {
+	return slices.DeleteFunc(s.Doubts(), func(state State) bool { return state.Job != name })
+}
+
+// Doubts returns the doubts about all schedules and flush jobs.
+func (o *Overview) Doubts() []State {
+	var all Overview
+	for _, s := range o.Schedules {
+		all.addStates("schedule", s.Schedule, s.Doubts())
+	}
+
+	for _, f := range o.Flushes {
+		all.addStates("flush", f.Job, f.Doubts())
+	}
+
+	return all.States
+}
