@@ -41,6 +41,8 @@ type Config struct {
 	//
 	// Use the same value on all hosts. With zero, the host with the earliest clock gets nearly every tick. Leader jobs,
 	// one-off jobs and triggered runs are unaffected.
+	//
+	// After a failed run, a scheduler leaves that job to its peers for 10 ticks, or up to 1,000 if it keeps failing.
 	Spread time.Duration
 
 	// FinishRuns declares that the jobs finish their work during a shutdown, as commands do with --finish. A run that

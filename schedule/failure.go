@@ -14,7 +14,12 @@ const headStart = 2 * time.Second
 type failure struct {
 	run jobstore.RunName
 	at  time.Time // on this scheduler's clock
+
+	cooldown cooldown // zero unless the job's ticks are spread
 }
+
+// yields reports whether this scheduler lets its peers compete for a run first.
+func (f failure) yields(run plannedRun) bool { return !f.at.IsZero() && !f.cooldown.endsBefore(run) }
 
 // peers describes the other live schedulers that can run a job.
 type peers struct {

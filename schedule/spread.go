@@ -28,7 +28,7 @@ func (r *runner) spreadLeft(run plannedRun, st jobstore.State, now time.Time, p 
 	// A hash keeps the delay the same each time the tick is planned.
 	hash := sha256.Sum256(fmt.Appendf(nil, "%s %s %d", r.id, r.Name, run.Number))
 	delay := time.Duration(binary.BigEndian.Uint64(hash[:]) % uint64(window))
-	if r.failure != (failure{}) { // a healthy peer may wait for the whole window, so its head start follows that
+	if r.failure.yields(run) { // a healthy peer may wait for the whole window, so its head start follows that
 		delay += window + min(headStart, window)
 		if st.Ended.RunName == r.failure.run { // as with headStart, failing schedulers take turns
 			delay += window
@@ -36,4 +36,46 @@ func (r *runner) spreadLeft(run plannedRun, st jobstore.State, now time.Time, p 
 	}
 
 	return due.Add(delay).Sub(now)
+}
+
+// A cooldown limits how long a scheduler yields a job's ticks after a failure. Only a success clears a failure, so a
+// job that fails occasionally would otherwise end up on one host. The zero value never ends.
+type cooldown struct {
+	ticks    int
+	lastTick time.Time
+}
+
+// Each return of a broken host costs a failed run, so its cooldown grows steeply.
+const (
+	minCooldownTicks = 10
+	maxCooldownTicks = 1000
+	cooldownFactor   = 10
+)
+
+func (c cooldown) endsBefore(run plannedRun) bool {
+	return run.Kind == jobstore.Tick && !c.lastTick.IsZero() && run.scheduled.After(c.lastTick)
+}
+
+// cooldownAfter returns the cooldown that follows a failed run. A failure during a cooldown only restarts it: no
+// healthy peer took that run, so the cause is probably not this host.
+func (r *runner) cooldownAfter(failed plannedRun) cooldown {
+	if r.cfg.Spread == 0 || r.Leader {
+		return cooldown{}
+	}
+
+	previous := r.failure.cooldown
+	ticks := max(previous.ticks, minCooldownTicks)
+	if previous.endsBefore(failed) {
+		ticks = min(ticks*cooldownFactor, maxCooldownTicks)
+	}
+
+	lastTick := r.cfg.Now()
+	for range ticks {
+		lastTick = r.When.Next(lastTick)
+		if lastTick.IsZero() { // the job runs out of ticks first
+			return cooldown{}
+		}
+	}
+
+	return cooldown{ticks: ticks, lastTick: lastTick}
 }

@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,6 +88,42 @@ func TestSpreadKeepsFailingHostBehindItsPeers(t *testing.T) {
 
 		assert.Equal(t, strings.Count(runs.drain(), "b"), 9, "only one of ten ticks may fail")
 	})
+}
+
+func TestSpreadReturnsTicksToHostAfterFailure(t *testing.T) {
+	t.Parallel()
+	const ticks, interval = 100, 2 * time.Second
+	for name, tt := range map[string]struct {
+		failuresOfA, failuresOfB int // how many of each host's first runs fail
+		wantAtLeast, wantAtMost  int // runs on a, including failed ones
+	}{
+		"one failure":          {failuresOfA: 1, wantAtLeast: 30, wantAtMost: 60},
+		"outage on both hosts": {failuresOfA: 8, failuresOfB: 8, wantAtLeast: 30, wantAtMost: 70},
+		"broken host":          {failuresOfA: ticks, wantAtLeast: 2, wantAtMost: 2},
+	} {
+		runCase(t, name, func(t *testing.T, server *fakeServer, _ *runLog) {
+			var runsOfA, runsOfB atomic.Int64
+			start := func(host string, runs *atomic.Int64, failures int) *process {
+				job := Job{Name: "report", When: Every(interval), Run: func(context.Context, Tick) error {
+					if runs.Add(1) <= int64(failures) {
+						return errNoDisk
+					}
+					return nil
+				}}
+				return startSpreading(t, server, host, noSkew, 200*time.Millisecond, job)
+			}
+			defer start("a", &runsOfA, tt.failuresOfA).stop()
+			defer start("b", &runsOfB, tt.failuresOfB).stop()
+
+			sleepUntil(ticks*interval + interval/2)
+
+			share := int(runsOfA.Load())
+			t.Logf("a ran %d ticks", share)
+			assert.Equal(t, share+int(runsOfB.Load()), ticks)
+			assert.GreaterOrEqual(t, share, tt.wantAtLeast)
+			assert.LessOrEqual(t, share, tt.wantAtMost)
+		})
+	}
 }
 
 func TestNegativeSpreadIsRejected(t *testing.T) {
