@@ -177,7 +177,8 @@ func TestWalkFindsKeysWhileSlotsMove(t *testing.T) {
 		scans := plan(t, "d:{{players}}:{id}", "{players}", func(*redistest.Server) {
 			cluster.MoveSlot("{a}", other("{a}"))
 		})
-		assert.Equal(t, scans, 1, "none of the job's keys moved")
+		const walks, surveys = 1, 1 // a plan also surveys the keyspace for mistakes
+		assert.Equal(t, scans, walks+surveys, "none of the job's keys moved")
 	})
 
 	t.Run("an atomic migration", func(t *testing.T) {
