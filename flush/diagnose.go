@@ -54,11 +54,12 @@ func (e *Engine) Diagnose(ctx context.Context) ([]Finding, error) {
 		findings = append(findings, diagnose.Incomplete("the check of the job's tables and data", err))
 		return exportFindings(findings), ctx.Err()
 	}
+	d.Findings = findings
 	d.CheckSchema(ctx)
 	d.CheckSamples(ctx)
 	d.CheckJob(ctx)
 	d.CheckPauses(ctx)
-	return exportFindings(append(findings, d.Findings...)), ctx.Err()
+	return exportFindings(d.Findings), ctx.Err()
 }
 
 // startDiagnosis surveys the keyspace. knownKeys lists Redis keys that the caller has already found.

@@ -66,6 +66,8 @@ func TestDiagnoseAndPlanClassifyTheData(t *testing.T) {
 	}
 	sessions := flush.Mapping{Keys: "s:{id}", Follow: true, Missing: flush.Delete, Table: "sessions", Create: true,
 		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64")}
+	fixed := flush.Mapping{Keys: "reports", Source: flush.Sets, Each: &flush.Each{Name: "{id}"}, Table: "reports", Create: true,
+		Key: flushtest.Columns("id int64")}
 	const orphans = "MSET v:10 1 v:11 1 v:12 1 v:13 1 v:14 1 v:15 1 v:16 1 v:17 1 v:18 1 v:19 1"
 
 	// The posts 1 to 3 have 100, 200 and 300 views.
@@ -80,17 +82,24 @@ func TestDiagnoseAndPlanClassifyTheData(t *testing.T) {
 		{name: "deltas far above the rows", mapping: deltas, pending: "MSET v:1 900 v:2 900", want: "note data"},
 		{name: "large deltas of a working job", mapping: deltas, flushed: "INCR v:3", pending: "MSET v:1 100 v:2 203"},
 		{name: "deltas as totals", mapping: totals, pending: "MSET v:1 3 v:2 4", want: "warning data"},
+		{name: "small decreases", mapping: totals, pending: "MSET v:1 97 v:2 199", want: "note data"},
 		{name: "expiring totals", mapping: totals, pending: "SET v:1 101 EX 3600", want: "warning expiry"},
 		{name: "expiring maxima", mapping: maxima, pending: "SET v:1 101 EX 3600"},
 		{name: "deltas with a long TTL", mapping: deltas, pending: "SET v:1 1 EX 86400"},
 		{name: "deltas with a short TTL", mapping: deltas, pending: "SET v:1 1 EX 500", want: "note expiry"},
 		{name: "expiring sessions", mapping: sessions, pending: "HSET s:1 n 1; EXPIRE s:1 3600", want: "note expiry"},
 		{name: "respelled field", mapping: hashes, pending: "HSET v:1 likes 1 viewCount 5", want: "warning data"},
+		{name: "only a respelled field", mapping: hashes, pending: "HSET v:1 viewCount 5", want: "warning data"},
 		{name: "both spellings", mapping: hashes, pending: "HSET v:1 likes 1 viewCount 5; HSET v:2 view_count 1"},
 		{name: "similar word", mapping: hashes, pending: "HSET v:1 view_count 1 liked yes", want: "note data"},
 		{name: "unused mapping", mapping: deltas, want: "note no_keys"},
 		{name: "everything consumed", mapping: deltas, flushed: "INCR v:1"},
 		{name: "framework prefix", mapping: deltas, pending: "INCR :1:v:1", want: "warning no_keys"},
+		{name: "framework prefix on a hash", mapping: hashes, pending: "HSET shop:1:v:1 likes 1", want: "warning no_keys"},
+		{name: "rate limiter", mapping: deltas, pending: "INCR ratelimit:v:1", want: "note no_keys"},
+		{name: "cached page", mapping: hashes, pending: "SET cache:v:1 html", want: "note no_keys"},
+		{name: "one user's key", mapping: fixed, pending: "SADD user:7:reports 1", want: "note no_keys"},
+		{name: "several sites", mapping: deltas, pending: "MSET a:1:v:1 1 b:1:v:1 1", want: "note no_keys"},
 		{name: "another tenant", mapping: deltas, flushed: "INCR v:1", pending: "INCR b:v:1", want: "note no_keys"},
 		{name: "no change detection", mapping: unmarked, pending: "SET v:1 101", want: "warning unmarked"},
 		{name: "one dropped view", mapping: dropping, pending: "INCR v:9", want: "note unwritten"},
@@ -132,6 +141,56 @@ func TestDiagnoseCoversSettingsSchemaAndPauses(t *testing.T) {
 		assert.Equal(t, finding.Mapping, "post", finding)
 		assert.NotEqual(t, finding.Remedy, "", finding)
 	}
+}
+
+func TestDiagnoseReportsEachMistakeOnce(t *testing.T) {
+	t.Parallel()
+	overwriting := flushtest.LatestViews("v:{id}")
+	adding := flushtest.ViewIncrements("w:{id}")
+	adding.Table = "unindexed"
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.CreatePosts()
+		env.Exec("CREATE TABLE unindexed (id bigint, views bigint)", "INSERT INTO unindexed VALUES (1, 500)")
+		sendCommands(env, "MSET v:1 3 v:2 4 w:1 503")
+
+		findings := diagnoseJob(env)
+
+		require.Equal(t, summarize(findings), "warning settings, warning schema, warning data", findings)
+		assert.Contains(t, findings[0].Remedy, "merge: add")
+		assert.Contains(t, findings[1].Consequence, "scans the whole table")
+		assert.Contains(t, findings[2].Problem, "running totals")
+	}, overwriting, adding)
+}
+
+func TestDiagnoseAcceptsUnixTimes(t *testing.T) {
+	t.Parallel()
+	consumed := flushtest.LatestViews("seen:{id}")
+	consumed.Columns = flushtest.Columns("last_seen int64")
+	copied := flushtest.LatestViews("active:{id}")
+	copied.Take, copied.Follow = false, true
+	copied.Columns = flushtest.Columns("active_at int64")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), consumed, copied)
+	env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, last_seen bigint, active_at bigint)", "INSERT INTO post VALUES (1, 0, 0)")
+	sendCommands(env, "SET seen:1 1790000000; SET active:1 1790000000 EX 900")
+
+	findings := diagnoseJob(env)
+
+	assert.Equal(t, summarize(findings), "note settings", findings)
+}
+
+func TestDiagnoseExpectsRowsFromAnotherMapping(t *testing.T) {
+	t.Parallel()
+	posts := flush.Mapping{Keys: "post:{id}", Follow: true, Table: "post",
+		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("title text")}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), posts, flushtest.ViewIncrements("v:{id}"))
+	env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, title text, views bigint)")
+	for id := range 20 {
+		sendCommands(env, fmt.Sprintf("HSET post:%d title new; INCR v:%d", id, id))
+	}
+
+	findings := diagnoseJob(env)
+
+	assert.Equal(t, summarize(findings), "note schema, note unwritten", findings)
 }
 
 func TestDiagnoseNotesMissingPermissions(t *testing.T) {

@@ -41,11 +41,10 @@ func (d *Diagnosis) CheckJob(ctx context.Context) {
 // CheckPlanned checks the data of a mapping that has already been planned.
 func (d *Diagnosis) CheckPlanned(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) {
 	d.checkLostFields(r, plan)
-	d.checkUnwritten(r, plan)
 
 	keys := d.sampleOf(r)
 	if len(keys) == 0 && countEntries(plan)+plan.Stay == 0 {
-		d.explainNoKeys(r)
+		d.explainNoKeys(ctx, r)
 		return
 	}
 	if mayUpdateRows := plan.Update > 0 || plan.HasMore; mayUpdateRows && plan.Problem == nil {
@@ -56,6 +55,7 @@ func (d *Diagnosis) CheckPlanned(ctx context.Context, r *route.Route, plan *reco
 		d.skip("the check of TTLs", d.checkExpiry(ctx, r, keys))
 		d.skip("the check of field names", d.checkSpelling(ctx, r, keys))
 	}
+	d.checkUnwritten(r, plan)
 }
 
 // CheckSamples plans a sample of each mapping, and calls CheckPlanned with it.
@@ -102,6 +102,12 @@ func (d *Diagnosis) add(r *route.Route, kind string, finding flushstate.Finding)
 	d.Findings = append(d.Findings, finding)
 }
 
+func (d *Diagnosis) hasWarned(r *route.Route, kind string) bool {
+	return slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
+		return f.IsWarning && f.Mapping == r.Name && f.Kind == kind
+	})
+}
+
 // skip notes that a check is incomplete, unless err is nil or the same note exists.
 func (d *Diagnosis) skip(check string, err error) {
 	if err == nil {
@@ -121,6 +127,7 @@ func Incomplete(check string, err error) flushstate.Finding {
 		note.Consequence = "it may have missed a mistake"
 	case script.Denied(err.Error()):
 		note.Problem = fmt.Sprintf("%s was skipped, because the Redis user lacks a permission (%s)", check, err)
+		note.Remedy = "to include it, repeat the command as a user who has that permission"
 	default:
 		note.Problem = fmt.Sprintf("%s was skipped (%s)", check, err)
 	}

@@ -73,7 +73,7 @@ func listCopiedCounters(r *route.Route) (names []string) {
 	}
 
 	for _, total := range r.PossibleTotals() {
-		if r.Mapper.IsCounter(total.CellIndex) {
+		if r.Mapper.IsCounter(total.CellIndex) && !value.IsNamedLikeLatestValue(total.Column) {
 			names = append(names, strconv.Quote(total.Column))
 		}
 	}

@@ -16,16 +16,14 @@ import (
 )
 
 // explainNoKeys reports a mapping for which the survey has found no Redis key.
-func (d *Diagnosis) explainNoKeys(r *route.Route) {
+func (d *Diagnosis) explainNoKeys(ctx context.Context, r *route.Route) {
 	reader := r.Reader()
 	pattern := r.Mapper.Keys
 	hasMatched := d.Control.HasMatched(reader.Name, reader.Patterns)
 
 	if similar, found := d.Survey.Similar[reader]; found {
-		// The key may be another tenant's, or just end like a fixed key, as user:7:reports does for reports.
-		isConvincing := similar.IsFromFramework() || d.Survey.Err == nil && !pattern.IsFixed()
 		d.add(r, flushstate.KindNoKeys, flushstate.Finding{
-			IsWarning: isConvincing && !hasMatched,
+			IsWarning: !hasMatched && d.isMeantFor(ctx, reader, similar),
 			Problem:   similar.Describe(pattern.Text),
 			Remedy:    similar.Remedy(pattern.Text),
 		})
@@ -47,6 +45,17 @@ func (d *Diagnosis) explainNoKeys(r *route.Route) {
 		Problem: problem,
 		Remedy:  "check the pattern and the database number in the Redis URL, unless the mapping is just idle",
 	})
+}
+
+// isMeantFor reports whether a similar key is evidently the mapping's. An idle mapping of user:{id} can also have
+// unrelated neighbors, such as ratelimit:user:7, another tenant's b:user:7, or a cached page in cache:user:7.
+func (d *Diagnosis) isMeantFor(ctx context.Context, reader *route.Route, similar route.SimilarKey) bool {
+	if !similar.IsFromFramework() || d.Survey.IsAmbiguous[reader] {
+		return false
+	}
+	keyType := reader.Mapper.KeyType()
+	found, err := d.Job.Redis.ReadSize(ctx, keyType, similar.Key)
+	return err != nil || found.Type == keyType // an ACL may allow only the keys that match
 }
 
 // checkMarks reports the mappings that have Redis keys, but no change detection and no mark from the application.

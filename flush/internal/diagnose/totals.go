@@ -3,6 +3,7 @@ package diagnose
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -13,13 +14,19 @@ import (
 
 // checkLowering reports deltas that would overwrite running totals.
 func (d *Diagnosis) checkLowering(ctx context.Context, r *route.Route) {
-	finding, found := d.FindLowering(ctx, r, r.PossibleTotals())
+	totals := r.PossibleTotals()
+	if d.hasWarned(r, flushstate.KindSettings) { // the missing merge rule has been reported
+		totals = slices.DeleteFunc(totals, func(t route.PossibleTotal) bool { return t.ConsumesCounter })
+	}
+	finding, found := d.FindLowering(ctx, r, totals)
 	if !found {
 		return
 	}
 
 	// Once the rows come from this mapping, lower values are just pending decreases, as of a stock level.
-	finding.IsWarning = d.Control.Mappings().SettingsHashes[r.Name] != r.RowsHash
+	if d.Control.Mappings().SettingsHashes[r.Name] == r.RowsHash {
+		finding.IsWarning = false
+	}
 	d.add(r, flushstate.KindData, finding)
 }
 

@@ -2,7 +2,10 @@ package diagnose
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -30,7 +33,7 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 	case 2*plan.NoRow > entries:
 		hasFoundRow := plan.Update+plan.Same > 0 || d.Control.HasFoundRow(r.Name, r.Hash)
 		finding = flushstate.Finding{
-			IsWarning:   plan.NoRow >= manyEntries && !hasFoundRow,
+			IsWarning:   plan.NoRow >= manyEntries && !hasFoundRow && !d.insertsInto(r.Table.Name),
 			Problem:     fmt.Sprintf("table %q has no row for %d of %d examined entries", r.Table.Name, plan.NoRow, entries),
 			Consequence: "they would be parked",
 			Remedy:      "unless those rows were deleted, check the database URL, the table and the key columns",
@@ -43,6 +46,8 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 			IsWarning: plan.Park >= manyEntries && !r.NeedsMarks(), // the application may never mark these keys
 			Problem:   fmt.Sprintf("%d of %d examined entries would be parked: %s", plan.Park, entries, plan.ParkReason),
 		}
+	case d.hasWarned(r, flushstate.KindData):
+		return // a misspelled field explains any ignored entries
 	case entries == 0 && plan.Stay > 0 && !d.Control.HasMatched(reader.Name, reader.Patterns):
 		finding = flushstate.Finding{
 			Problem: fmt.Sprintf("the mapping ignores every examined entry, as in %s: %s",
@@ -53,4 +58,11 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 		return
 	}
 	d.add(r, flushstate.KindUnwritten, finding)
+}
+
+// insertsInto reports whether one of the job's mappings inserts rows into the table.
+func (d *Diagnosis) insertsInto(table string) bool {
+	return slices.ContainsFunc(d.Job.Routes, func(r *route.Route) bool {
+		return !r.IsCustom() && r.Table.Write != dialect.Update && strings.EqualFold(r.Table.Name, table)
+	})
 }

@@ -24,12 +24,19 @@ type Survey struct {
 	Similar  map[*route.Route]route.SimilarKey // a key that nearly matches
 	Prefixes []string                          // the key prefixes under which flush jobs have run
 
+	// IsAmbiguous means that the similar keys have different prefixes, as user:1:reports and user:2:reports do.
+	IsAmbiguous map[*route.Route]bool
+
 	Err error // why the scan is incomplete: ErrGaveUp, or an error from Redis
 }
 
 // Survey scans the keyspace for up to MaxSearch. known lists existing Redis keys, which the scan then needn't reach.
 func (j *Job) Survey(ctx context.Context, known []string) *Survey {
-	s := &Survey{Keys: make(map[*route.Route][]string), Similar: make(map[*route.Route]route.SimilarKey)}
+	s := &Survey{
+		Keys:        make(map[*route.Route][]string),
+		Similar:     make(map[*route.Route]route.SimilarKey),
+		IsAmbiguous: make(map[*route.Route]bool),
+	}
 	readers := j.Routes.Readers()
 	inspect := func(key string) int {
 		if reader, _ := j.Routes.Match(key); reader != nil {
@@ -71,11 +78,12 @@ func (s *Survey) addKey(reader *route.Route, key string) {
 func (s *Survey) addSimilar(readers route.Routes, key string) {
 	for _, r := range readers {
 		// A similar key contains every literal of the pattern, so one of them serves as a quick filter.
-		if !strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) || len(s.Keys[r]) > 0 || s.Similar[r].Key != "" {
+		if !strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) || len(s.Keys[r]) > 0 || s.IsAmbiguous[r] {
 			continue
 		}
 		if similar, ok := route.FindSimilar(r.Mapper.Keys, key, r.OwnPrefix); ok {
-			s.Similar[r] = similar
+			s.Similar[r] = cmp.Or(s.Similar[r], similar)
+			s.IsAmbiguous[r] = similar.Prefix != s.Similar[r].Prefix
 		}
 	}
 }

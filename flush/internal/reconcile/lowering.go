@@ -23,11 +23,21 @@ func (rc *Reconciler) FindLowering(
 		return finding, false
 	}
 	for _, decreases := range rc.countDecreases(ctx, r, totals) {
-		if decreases.IsMost() {
-			return flushstate.Finding{Problem: decreases.String(), Remedy: adviseOnLowering(r)}, true
+		if !decreases.IsMost() {
+			continue
+		}
+		finding = flushstate.Finding{
+			// Small decreases are normal for a stock level or a balance, but suggest that a count lacks older members.
+			IsWarning: decreases.IsSteep() || r.Mapper.Counted != "",
+			Problem:   decreases.String(),
+			Remedy:    adviseOnLowering(r),
+		}
+		found = true
+		if finding.IsWarning {
+			break
 		}
 	}
-	return finding, false
+	return finding, found
 }
 
 // countDecreases compares a sample of a mapping's entries with their stored rows.

@@ -31,6 +31,9 @@ var (
 		`|(^|[_:-])cache[_:-]` + // any cache, as in "shop_cache:"
 		`|(development|production|staging):` + // Rails, as in "shop_production:"
 		`|^[^:]+::`) // Spring, as in "users::"
+
+	// ownerPrefix matches the start of user:7:reports. Django's prefixes look the same, but usually have the version 1.
+	ownerPrefix = regexp.MustCompile(`^[^:]+:([02-9]|\d\d+):`)
 )
 
 // HasFrameworkPrefix reports whether keys begin with the prefix of a framework's cache.
@@ -97,7 +100,10 @@ func (s SimilarKey) IsSerialized() bool { return !utf8.ValidString(s.Prefix) }
 
 // IsFromFramework reports whether the prefix is one that a known framework or serializer adds.
 func (s SimilarKey) IsFromFramework() bool {
-	return s.IsSerialized() || s.Suffix != "" || frameworkPrefix.MatchString(s.Prefix)
+	if s.IsSerialized() || s.Suffix != "" {
+		return true
+	}
+	return frameworkPrefix.MatchString(s.Prefix) && !ownerPrefix.MatchString(s.Prefix)
 }
 
 // Wrap adds the key's prefix and suffix to a pattern, so that the pattern matches the key. It escapes braces
@@ -125,7 +131,7 @@ func (s SimilarKey) Remedy(pattern string) string {
 	if s.IsSerialized() {
 		return ""
 	}
-	return fmt.Sprintf("write keys: %q in the mapping", s.Wrap(pattern))
+	return fmt.Sprintf("if that key is meant, write keys: %q in the mapping", s.Wrap(pattern))
 }
 
 // AdviseSimilar describes a key that is similar to those of the mapping, and says what to change in the file.

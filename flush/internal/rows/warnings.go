@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
@@ -181,7 +182,7 @@ func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
 	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
 	if isReplacedImplicitly && l.mayReadCounter(c) {
 		l.add(flushstate.Finding{
-			IsWarning: true,
+			IsWarning: value.MayBeTotal(c.Name, c.Type) && !value.IsNamedLikeLatestValue(c.Name),
 			Problem: fmt.Sprintf("each consumed value overwrites the column %s, but a consumed counter restarts at 0",
 				c.Name),
 			Remedy: "set merge: add for deltas, or merge: replace to overwrite on purpose " +

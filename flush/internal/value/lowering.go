@@ -2,6 +2,7 @@ package value
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -16,7 +17,8 @@ type Lowering struct {
 
 	// Row counts, with examples of "stored number -> number in Redis".
 	compared int // all rows whose stored number is positive
-	lowered  int // 5000 -> 3
+	lowered  int // 5000 -> 4997 or 3
+	halved   int // 5000 -> 3
 	equal    int // 5000 -> 5000
 	raised   int // 5000 -> 5003
 
@@ -31,6 +33,11 @@ func MayBeTotal(column string, t Type) bool {
 func isNamedLikeForeignKey(column string) bool {
 	return strings.HasSuffix(strings.ToLower(column), "_id") || strings.HasSuffix(column, "Id")
 }
+
+var latestValueName = regexp.MustCompile(`^[lL]ast[_A-Z]|[a-z]At$|(?i:_at|_ts|timestamp)$`)
+
+// IsNamedLikeLatestValue reports whether a column's name, such as last_seen or updated_at, suggests that it isn't a counter.
+func IsNamedLikeLatestValue(column string) bool { return latestValueName.MatchString(column) }
 
 // Compare records how a row's stored number would change if it were replaced by sent, the value from the given Redis
 // key. It ignores rows whose stored number isn't positive, because overwriting it with a count would not lower it.
@@ -57,6 +64,9 @@ func (l *Lowering) Compare(redisKey string, stored, sent any) {
 		// Inconclusive: a rounding error, or a match such as 1 -> 1, where a delta often equals the total by chance.
 	default:
 		l.lowered++
+		if 2*after <= before {
+			l.halved++
+		}
 		l.addExample(redisKey, stored, sent)
 	}
 }
@@ -82,6 +92,9 @@ func (l *Lowering) IsAny() bool { return l != nil && l.lowered > 0 }
 
 // IsMost reports whether more than half of the numbers would be lowered. l may be nil.
 func (l *Lowering) IsMost() bool { return l != nil && 2*l.lowered > l.compared }
+
+// IsSteep reports whether most of the lowered numbers would lose at least half of their value.
+func (l *Lowering) IsSteep() bool { return 2*l.halved > l.lowered }
 
 // AreMostEqual reports whether more than half of the new values equal the stored numbers, which suggests that Redis
 // holds running totals. l may be nil.

@@ -53,7 +53,7 @@ func TestCarelessDeploymentGetsEveryChecklistFinding(t *testing.T) {
 	primary.Do(t, "CONFIG", "SET", "save", "3600 1")
 	primary.Do(t, "CONFIG", "SET", "maxmemory", "100mb")
 	primary.Do(t, "CONFIG", "SET", "maxmemory-policy", "volatile-lru")
-	writeSamples(t, primary, "SET views:# #003", "INCR app:plays:#", "INCR downloads:#", "HSET player:# n 1")
+	writeSamples(t, primary, "SET views:# #003", "INCR app:1:plays:#", "INCR downloads:#", "HSET player:# n 1")
 
 	postgres := sqltest.Start(t, sqltest.Postgres) // with fsync = off
 	url := "redis-sentinel://:secret@" + strings.Join(sentinels.Addrs(), ",") + "/" + sentinels.Name + "?read_timeout=1m"
@@ -94,7 +94,7 @@ func TestCarelessDeploymentGetsEveryChecklistFinding(t *testing.T) {
 	t.Run("unique index", func(t *testing.T) { assertMappingWarning(t, running, "scores", "index") })
 	t.Run("durable commits", func(t *testing.T) { assertFinding(t, running, "commits", doctor.Warning, "fsync") })
 	t.Run("one worker", func(t *testing.T) { assertFinding(t, running, "standby", doctor.Note, "only one worker") })
-	t.Run("key pattern", func(t *testing.T) { assertMappingWarning(t, running, "videos", "app:plays:") })
+	t.Run("key pattern", func(t *testing.T) { assertMappingWarning(t, running, "videos", "app:1:plays:") })
 	t.Run("cron", func(t *testing.T) {
 		assertFinding(t, diagnoseAlongsideCron(t, production, crontab), "crontab", doctor.Warning, "cron also runs")
 	})
