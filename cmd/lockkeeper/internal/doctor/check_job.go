@@ -43,10 +43,33 @@ func checkMappings(f *Facts) (findings []Finding) {
 			hasNamedDatabases = true
 		}
 
-		findings = append(findings, problem(warningIf(found.IsWarning), what, found.Consequence, found.Remedy)...)
+		finding := Finding{Level: warningIf(found.IsWarning), What: what, Why: found.Consequence, Fix: found.Remedy}
+		if found.Kind == flushstate.KindIncomplete && found.Remedy == "" {
+			finding.Fix = "to examine more of the job's data, preview its writes"
+			finding.Commands = []string{f.FlushOrigin.Command("plan")}
+		}
+
+		findings = append(findings, finding)
 	}
 
 	return findings
+}
+
+// listUnverified names the mappings for which doctor saw little or no writable data, and the job if a check is
+// incomplete. An idle mapping looks just like one with a wrong pattern or Redis database number.
+func (job *FlushJob) listUnverified() (names Sample) {
+	if job.FindingsErr != nil {
+		names.add(job.Name)
+	}
+
+	for _, found := range job.Findings {
+		switch found.Kind {
+		case flushstate.KindNoKeys, flushstate.KindUnwritten, flushstate.KindIncomplete:
+			names.add(cmp.Or(found.Mapping, job.Name))
+		}
+	}
+
+	return names
 }
 
 func checkScheduledJobs(s *Schedule) (findings []Finding) {

@@ -2,6 +2,7 @@ package doctor_test
 
 import (
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -103,6 +104,28 @@ func TestDoctorWarnsOfParkedEntries(t *testing.T) {
 
 	assertFinding(t, report, "status", doctor.Warning, "lockkeeper flush parked ls -f ")
 	assertFinding(t, report, "standby", doctor.Note, "only one worker is running players")
+}
+
+func TestDoctorDoesNotAdviseAcceptingAnUnsafeMapping(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--appendonly", "yes"))
+	database := "sqlite:" + filepath.Join(t.TempDir(), "blog.db")
+	execSQL(t, database, `CREATE TABLE articles (id bigint PRIMARY KEY, n bigint);
+WITH RECURSIVE ids(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM ids WHERE i < 20) INSERT INTO articles SELECT i, 1000 FROM ids`)
+	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), "LOCKKEEPER_DATABASE=" + database}
+	file := clitest.WriteFile(t, "blog.yaml", `{job: blog, mappings: [{keys: "views:{id}", source: string, take: true,
+  table: articles, write: update, key: {id: int64}, columns: {n: int64}}]}`)
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "", "")
+	writeSamples(t, server, "INCR views:#")
+	startWorker(t, env, file)
+	redistest.WaitFor(t, "the mapping is paused", func() bool {
+		return strings.Contains(clitest.RunWithEnv(t, env, "flush", "status", "-f", file).Stdout, "MAPPING PAUSED")
+	})
+
+	report := diagnoseWithEnv(t, env, cli.ExitOK, "-f", file)
+
+	assertFinding(t, report, "status", doctor.Warning, "lockkeeper flush status -f ")
+	assert.NotContains(t, fmt.Sprint(report), "resume --table")
 }
 
 func TestDoctorAcceptsPasswordFromEnvironment(t *testing.T) {

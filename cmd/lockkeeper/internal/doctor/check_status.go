@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
@@ -15,7 +16,7 @@ func checkStatus(f *Facts) []Finding {
 	case schedule != nil && schedule.StatusErr != nil:
 		return unknownStatus(schedule.File.Name, schedule.StatusErr)
 	case job != nil:
-		findings = append(describeStates(job.Name, job.Status.States), describeUnwrittenData(f)...)
+		findings = append(describeStates(job.Name, referToOptions(f)), describeUnwrittenData(f)...)
 	case schedule != nil && schedule.Status != nil:
 		findings = describeStates(schedule.File.Name, schedule.Status.States)
 	default:
@@ -32,6 +33,19 @@ func checkStatus(f *Facts) []Finding {
 func unknownStatus(name string, err error) []Finding {
 	return problem(Note, "could not read the status of "+name+": "+oneLine(err),
 		"failures, pauses and standbys were not checked", "fix the cause, and run doctor again")
+}
+
+// referToOptions returns a flush job's states. Where the operator has to choose a recovery option, it refers to flush
+// status, because the state's own command may discard data, and only status explains the costs.
+func referToOptions(f *Facts) []monitor.State {
+	states := slices.Clone(f.FlushJob.Status.States)
+	for i := range states {
+		if states[i].Decision != nil {
+			states[i].Do = monitor.Fix{Advice: "see the cause and your options", Command: f.FlushOrigin.Command("status")}
+		}
+	}
+
+	return states
 }
 
 func describeStates(name string, states []monitor.State) (findings []Finding) {

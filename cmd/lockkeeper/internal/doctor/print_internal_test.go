@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -50,4 +52,20 @@ func TestStrictFailsOnWarningsButNotNotes(t *testing.T) {
 	assert.True(t, (&Report{Verdict: Warning, isStrict: true}).fails())
 	assert.False(t, (&Report{Verdict: Note, isStrict: true}).fails())
 	assert.False(t, (&Report{Verdict: Warning}).fails())
+}
+
+func TestVerdictNamesWhatWasNotVerified(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ kind, mapping, want string }{
+		{kind: flushstate.KindNoKeys, mapping: "articles", want: `could not verify "articles"`},
+		{kind: flushstate.KindIncomplete, want: `could not verify "blog"`},
+		{kind: flushstate.KindExpiry, mapping: "sessions", want: "no problems found"},
+	} {
+		t.Run(tt.kind, func(t *testing.T) {
+			job := &FlushJob{Name: "blog", Findings: []flush.Finding{{Kind: tt.kind, Mapping: tt.mapping}}}
+			report := &Report{Verdict: Note, unverified: job.listUnverified()}
+
+			assert.Contains(t, report.verdict(), tt.want)
+		})
+	}
 }

@@ -43,7 +43,8 @@ type Report struct {
 	Rule     string    `json:"acl_rule"`           // the command that creates a least-privilege user
 	At       time.Time `json:"at"`
 
-	isStrict bool // warnings fail the command too
+	isStrict   bool   // warnings fail the command too
+	unverified Sample // see FlushJob.listUnverified
 }
 
 // fails reports whether the command should exit with an error.
@@ -56,6 +57,10 @@ func Diagnose(all ...*Facts) *Report {
 	r := &Report{Redis: f.Address, Server: f.Info.product(), Verdict: OK, Findings: []Finding{}, Rule: f.aclRule(), At: f.At}
 	if f.Database != nil {
 		r.Database = f.Database.Name
+	}
+
+	if f.FlushJob != nil {
+		r.unverified = f.FlushJob.listUnverified()
 	}
 
 	for _, c := range checks {
