@@ -32,8 +32,9 @@ var (
 		`|(development|production|staging):` + // Rails, as in "shop_production:"
 		`|^[^:]+::`) // Spring, as in "users::"
 
-	// ownerPrefix matches the start of user:7:reports. Django's prefixes look the same, but usually have the version 1.
-	ownerPrefix = regexp.MustCompile(`^[^:]+:([02-9]|\d\d+):`)
+	// applicationPrefix matches the start of an application's own keys that resemble a framework's.
+	applicationPrefix = regexp.MustCompile(`^cache:$` + // as in cache:user:7
+		`|^[^:]+:([02-9]|\d\d+):`) // as in user:7:reports; Django's version is usually 1
 )
 
 // HasFrameworkPrefix reports whether keys begin with the prefix of a framework's cache.
@@ -103,7 +104,7 @@ func (s SimilarKey) IsFromFramework() bool {
 	if s.IsSerialized() || s.Suffix != "" {
 		return true
 	}
-	return frameworkPrefix.MatchString(s.Prefix) && !ownerPrefix.MatchString(s.Prefix)
+	return frameworkPrefix.MatchString(s.Prefix) && !applicationPrefix.MatchString(s.Prefix)
 }
 
 // Wrap adds the key's prefix and suffix to a pattern, so that the pattern matches the key. It escapes braces
