@@ -21,13 +21,14 @@ func restoreDatabase(env *flushtest.Env) {
 	env.Exec("DELETE FROM player", "DELETE FROM lockkeeper_fence", "INSERT INTO lockkeeper_fence SELECT * FROM backup")
 }
 
+// Redis 8 counts uncollected Lua garbage toward maxmemory (script.VMs in MEMORY STATS), so freeBytes must allow for it.
 func TestRewriteFinishesInFullRedis(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		players, queued, freeBytes int
 	}{
 		"a queue has filled it":     {players: 1, queued: 4000, freeBytes: -3 << 20},
-		"the rewrite's marks do so": {players: 8000, freeBytes: 600 << 10},
+		"the rewrite's marks do so": {players: 19_000, freeBytes: 1500 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := flushtest.StartRedis(t)
