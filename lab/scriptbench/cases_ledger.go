@@ -108,6 +108,13 @@ func digestCases(l *limits) []benchCase {
 			wantPrefix: bulkCountArg,
 		},
 		{
+			script:     ledgerDir + "/lua/traces.lua",
+			what:       "the digests of " + bulkCaption,
+			fill:       append(scanned, []string{"SET", k.Clock, "1"}),
+			keys:       []string{k.Clock, k.Digests("player")},
+			wantPrefix: "[1 " + bulkCountArg,
+		},
+		{
 			script:     ledgerDir + "/lua/delete_key.lua",
 			what:       "a set of 512 marks",
 			fill:       marks(512),
