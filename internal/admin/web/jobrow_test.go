@@ -33,7 +33,7 @@ func TestJobRowMarksProblemsAndLinksSemaphore(t *testing.T) {
 			s := monitor.NewSchedule(monitor.ScheduleOnRedis("nightly"), schedule.Status{Time: now, Jobs: jobs})
 
 			var row strings.Builder
-			require.NoError(t, templates.ExecuteTemplate(&row, "job-row", []any{&page{Root: "../"}, s, tt.job}))
+			require.NoError(t, templates().ExecuteTemplate(&row, "job-row", []any{&page{Root: "../"}, s, tt.job}))
 
 			assert.Contains(t, row.String(), tt.want)
 		})

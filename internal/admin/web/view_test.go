@@ -17,7 +17,7 @@ import (
 func renderTemplate(t *testing.T, name string, data any) string {
 	t.Helper()
 	var html strings.Builder
-	require.NoError(t, templates.ExecuteTemplate(&html, name, data))
+	require.NoError(t, templates().ExecuteTemplate(&html, name, data))
 	return html.String()
 }
 

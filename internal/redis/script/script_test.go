@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -168,4 +169,32 @@ func TestConcurrentRunsFallBackToPlainForm(t *testing.T) {
 	wg.Wait()
 
 	assertRequests(t, redis, support, 1, "EVALSHA "+plainSHA)
+}
+
+func TestLoadFuncAssemblesOnceOnFirstUse(t *testing.T) {
+	files := fstest.MapFS{"lua/demo.lua": {Data: []byte("return N -- why")}}
+	calls := 0
+	loaded := script.LoadFunc(files, "demo", func(text string) string {
+		calls++
+		return "local N = 1\n" + text
+	})
+	assert.Equal(t, calls, 0, "calls before the first use")
+
+	var users sync.WaitGroup
+	for range 4 {
+		users.Go(func() { assert.Equal(t, loaded.Source(), "redis.replicate_commands()\nlocal N = 1\nreturn N\n") })
+	}
+	users.Wait()
+	assert.Equal(t, calls, 1, "calls after concurrent uses")
+}
+
+// A misspelled name then fails every test of its package. repotest assembles and compiles each file.
+func TestLoadPanicsImmediatelyForMissingFile(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("Load returned, want a panic")
+		}
+	}()
+
+	script.Load(fstest.MapFS{}, "missing")
 }

@@ -65,6 +65,7 @@ var foreignKeys = []foreignKey{
 	{"SET data:note ADDED:yesterday@" + secret, ""},
 	{"SET data:date ADDED:2020-13-45T03:04:05.006Z@" + secret, ""},
 	{"SET data:more ADDED:2020-01-02T03:04:05.006Z@web-3:" + secret, ""},
+	{"SET data:long ADDED:2020-01-02T03:04:05.006Z@" + strings.Repeat(secret, 50), ""},
 	{"SET data:mark __write__", ""},
 	{"ZADD data:ranks 1 __read__ 2 __write__", ""},
 	{"RPUSH data:list " + secret, ""},
