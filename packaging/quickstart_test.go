@@ -33,6 +33,7 @@ func TestQuickStarts(t *testing.T) {
 	}
 
 	m := newMachine(t)
+	m.redis.Do(t, "CONFIG", "SET", "save", "3600 1") // a default Redis takes snapshots, which doctor checks
 	r := newReader(t, m, make(usedKeys), nil, "README.md")
 	r.mustRun(pagePrerequisites[libraryGuide] + " && PAGE=$PWD")
 	r.mustRun("go install -C ../lockkeeper ./cmd/lockkeeper")
