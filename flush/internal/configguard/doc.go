@@ -21,4 +21,22 @@
 //     show whether the new fields exist, the edit is an open question.
 //   - A mapping's family is the group of the job's mappings that read the same Redis keys.
 //   - An objection is a reason for a pause that comes from inspecting the data.
+//
+// # Counters without a merge rule
+//
+// A take mapping is paused if nearly all stored numbers would decrease, and most of them, at least five, would fall to
+// a tenth or less. Totals below 10 and values of 0 are no evidence. The check ends after about 100 entries, or when the
+// first worker that has consumed any stops.
+//
+// # Missing fields
+//
+// A missing field is optional, unless the entries of a take mapping point to one of these mistakes:
+//
+//   - An edit replaces one field with another, but an entry has the old field instead of the new one. This doesn't
+//     count if the table shows that the column is new.
+//   - No entry has the field of a new mapping, or of a new column that sets "field", but one has a field with a similar
+//     name or with the column's name.
+//
+// A hash can hold a total next to its delta, such as likes and new_likes. If a mapping consumes individual hash fields,
+// a similar name therefore counts only if it looks like a typo, or if the missing field would erase the column.
 package configguard

@@ -44,4 +44,14 @@
 //
 // A driver may interpolate up to 4 MiB of arguments into a statement, where escaping can double them. Larger values
 // are sent with prepared statements.
+//
+// # Errors that affect every row
+//
+// Two errors look like the rejection of one row, but pause the mapping:
+//
+//   - A PostgreSQL trigger raises 55000 and treats all rows alike. It must include INSERT, have no WHEN clause, and not
+//     base its decision on NEW, OLD or TG_OP. An AFTER trigger must not query or name its own table.
+//   - An insert omits a new NOT NULL column. On PostgreSQL and SQLite, the rows are parked instead if a trigger, a
+//     function, a procedure or a Mapping.Func inserts them. On PostgreSQL, they are also parked after an INSERT ...
+//     SELECT without a column list, for a domain's constraint, if a trigger may compute the column, and on version 11.
 package dialect

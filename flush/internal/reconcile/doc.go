@@ -14,5 +14,8 @@
 //   - A unit is what a load writes to Redis in one step: a whole Redis key, or one item, such as a hash field.
 //   - A conflict is a unit for which Redis disagrees with the stored rows.
 //
+// Verify counts a stream as one key, under the first outcome that applies to any of its entries: different, unreadable,
+// parked or the same.
+//
 // In results, the field Table holds the name of a mapping (route.Route.Name).
 package reconcile
