@@ -17,7 +17,8 @@ func TestInitializationAllocatesLittle(t *testing.T) {
 	const maxBytes = 3_000_000
 	traceLine := regexp.MustCompile(`(?m)^init (github.com/lockkeeper/\S+) .*, (\d+) bytes,`)
 
-	trace := clitest.RunWithEnv(t, []string{"GODEBUG=inittrace=1"}, "version").Stderr
+	version := clitest.Command(t, []string{"GODEBUG=inittrace=1"}, "version")
+	trace := clitest.RunCommand(t, version).Stderr
 
 	total := 0
 	for _, match := range traceLine.FindAllStringSubmatch(trace, -1) {
