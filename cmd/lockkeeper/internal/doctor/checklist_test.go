@@ -41,7 +41,7 @@ const carelessJob = stagingJob + `
   - {keys: "player:{id}", table: players, key: {id: int64}, columns: {n: int64}}
 `
 
-// This deployment ignores all 15 items of docs/guides/production.md that a program can check.
+// This deployment makes 15 common mistakes, which the production checklists leave to doctor.
 func TestCarelessDeploymentGetsEveryChecklistFinding(t *testing.T) {
 	testcost.Long(t, "a deployment with Sentinel")
 	t.Parallel()
