@@ -62,6 +62,23 @@ func TestHelpScreens(t *testing.T) {
 	clitest.AssertGolden(t, "screen-help-schedule-file.txt", clitest.RunOnTerminal(t, "help", "schedule-file"))
 }
 
+func TestHelpWithoutCommandFitsOneScreen(t *testing.T) {
+	t.Parallel()
+
+	screen := clitest.RunOnTerminal(t)
+
+	const promptRows = 2 // before and after the output
+	assert.LessOrEqual(t, strings.Count(screen, "\n"), clitest.Rows-promptRows)
+	clitest.AssertGolden(t, "screen-no-command.txt", screen)
+}
+
+func TestHelpWithoutCommandIsCompleteInPipe(t *testing.T) {
+	t.Parallel()
+	help := clitest.Run(t, "--help").Stdout
+
+	clitest.Run(t).Assert(t, cli.ExitOK, help, "")
+}
+
 func TestStatusScreenOfStoppedJob(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").Migrate()
