@@ -45,7 +45,7 @@
 //   - If the job halts, "lockkeeper flush status JOB" lists the recovery options. Repopulating Redis needs the
 //     mappings, so give your program a way to call [Engine.Load].
 //   - [Open] detects a clone of the database less reliably than the lockkeeper command does. Give staging its own
-//     Redis or prefix, and see [SQL.SetAddress].
+//     Redis server, because a prefix doesn't separate the application's keys. See also [SQL.SetAddress].
 //
 // # Mappings
 //

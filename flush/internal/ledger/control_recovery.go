@@ -135,7 +135,7 @@ func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 	c.beginGeneration()
 	c.resetCanaries()
 	c.recordLoss(LossOfKeys, cause+", so the entries that were not written then are lost, "+
-		"as is a pause that no worker had seen; the job goes on, because it only takes")
+		"as is a pause that no worker had seen; the job continues, because all of its mappings use take")
 }
 
 // RemembersControl reports whether this process has read the control hash before it was lost.
