@@ -95,12 +95,7 @@ var recipes = []recipe{{
 // TestFrameworks follows each recipe with the framework's own cache client and migration tool.
 func TestFrameworks(t *testing.T) {
 	skipUnless(t)
-	if os.Getenv(binarytest.BinaryPath) == "" {
-		path := filepath.Join(t.TempDir(), "lockkeeper")
-		builder := &user{t: t, dir: ".."}
-		builder.run("CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o " + path + " ./cmd/lockkeeper")
-		t.Setenv(binarytest.BinaryPath, path)
-	}
+	buildBinary(t)
 	database := sqltest.Start(t, sqltest.Postgres)
 
 	for _, r := range recipes {
@@ -122,6 +117,19 @@ func TestFrameworks(t *testing.T) {
 
 		s.assertQuery("SELECT views FROM article", "1001")
 	})
+}
+
+// buildBinary builds lockkeeper and sets binarytest.BinaryPath, unless it is already set.
+func buildBinary(t *testing.T) {
+	t.Helper()
+	if os.Getenv(binarytest.BinaryPath) != "" {
+		return
+	}
+
+	path := filepath.Join(t.TempDir(), "lockkeeper")
+	builder := &user{t: t, dir: ".."}
+	builder.run("CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o " + path + " ./cmd/lockkeeper")
+	t.Setenv(binarytest.BinaryPath, path)
 }
 
 func (r recipe) follow(s *site) {

@@ -76,6 +76,10 @@ func TestRecipesGetNoWarnings(t *testing.T) {
 	var flushJobs, schedules, crontabs int
 	for _, path := range append(guides, "../../../../README.md") {
 		name := filepath.Base(path)
+		if name == "flush-cache.md" {
+			continue // its two files depend on each other, so TestCacheRecipe runs doctor on them
+		}
+
 		page := clitest.ReadFile(t, path)
 		for _, block := range yamlBlock.FindAllStringSubmatch(page, -1) {
 			recipe := block[1]
