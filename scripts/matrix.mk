@@ -63,7 +63,8 @@ test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
 	$(call gotest,.) -short -skip '$(SIMULATIONS)|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule{,/internal/jobstore} \
-		./flush/internal/{batch,configguard,guard,job,ledger,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
+		./flush/internal/{batch,configguard,guard,job,ledger,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} \
+		./adapters/valkeyconn && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:

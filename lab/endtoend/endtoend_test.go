@@ -58,7 +58,7 @@ func TestServiceWithDefaultSettings(t *testing.T) {
 		},
 		{
 			name:    "modernc",
-			service: service{Driver: "sqlite", Dialect: sqlfence.SQLite, RedisClient: "rueidis"},
+			service: service{Driver: "sqlite", Dialect: sqlfence.SQLite, RedisClient: "valkey-go"},
 			options: "_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=foreign_keys(1)",
 		},
 		{

@@ -19,12 +19,14 @@ import (
 	_ "github.com/mattn/go-sqlite3"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+	"github.com/valkey-io/valkey-go"
 	_ "modernc.org/sqlite"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
+	"github.com/lockkeeper/lockkeeper/adapters/valkeyconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/schedule"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -137,6 +139,12 @@ func (s service) connectToRedis() (lockkeeper.Conn, error) {
 			return nil, err
 		}
 		return rueidisconn.New(client), nil
+	case "valkey-go":
+		client, err := valkey.NewClient(valkey.ClientOption{InitAddress: []string{s.RedisAddr}})
+		if err != nil {
+			return nil, err
+		}
+		return valkeyconn.New(client), nil
 	case "redigo":
 		dial := func(ctx context.Context) (redigo.Conn, error) { return redigo.DialContext(ctx, "tcp", s.RedisAddr) }
 		return redigoconn.New(&redigo.Pool{MaxIdle: 16, MaxActive: 64, Wait: true, DialContext: dial}), nil

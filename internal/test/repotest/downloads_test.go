@@ -31,3 +31,18 @@ func TestRootsTestsNeedOnlyLua(t *testing.T) {
 		}
 	}
 }
+
+// Any other import, even in a test, could add valkey-go to the binary, to make test or to a go-redis user's go.sum.
+func TestOnlyItsAdapterImportsValkeyGo(t *testing.T) {
+	const valkeyPackages = "github.com/valkey-io/valkey-go " + modulePath + "/adapters/valkeyconn"
+	for _, s := range parseRepository(t) {
+		if within(s.dir(), "adapters/valkeyconn lab") {
+			continue
+		}
+		for _, spec := range s.file.Imports {
+			if name := importPathOf(spec); within(name, valkeyPackages) {
+				t.Error(s.violation(spec.Pos(), "imports %s: only adapters/valkeyconn and lab may use valkey-go", name))
+			}
+		}
+	}
+}
