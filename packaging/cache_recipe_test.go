@@ -28,6 +28,7 @@ func TestCacheRecipe(t *testing.T) {
 	for name, scenario := range map[string]func(*cacheSite){
 		"doctor has no warnings":     (*cacheSite).checkDoctor,
 		"backlog of several batches": (*cacheSite).checkBacklog,
+		"outbox is never empty":      (*cacheSite).checkConstantLoad,
 		"cache rejects DEL":          (*cacheSite).checkErrorReply,
 		"cache is down":              (*cacheSite).checkOutage,
 		"job dies before its DEL":    (*cacheSite).checkCrash,
@@ -60,6 +61,16 @@ func (s *cacheSite) checkBacklog() {
 	s.flushViews(7)
 	s.mustRun(triggerInvalidation)
 	assert.Equal(s.t, s.outboxSize(), 0)
+}
+
+// The trigger stands in for a flush that commits during every batch. The run must still end before its timeout.
+func (s *cacheSite) checkConstantLoad() {
+	storetest.Exec(s.t, s.db, `CREATE FUNCTION refill() RETURNS trigger LANGUAGE plpgsql
+		AS 'BEGIN INSERT INTO cache_outbox (id) VALUES (8); RETURN NULL; END'`)
+	storetest.Exec(s.t, s.db, "CREATE TRIGGER refill AFTER DELETE ON cache_outbox EXECUTE FUNCTION refill()")
+	s.flushViews(7)
+	s.mustRun(triggerInvalidation)
+	storetest.Exec(s.t, s.db, "DROP TRIGGER refill ON cache_outbox")
 }
 
 // redis-cli --help: "-e  Return exit error code when command execution fails."
