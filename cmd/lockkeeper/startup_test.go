@@ -1,3 +1,5 @@
+//go:build !race
+
 package main
 
 import (
@@ -11,7 +13,7 @@ import (
 )
 
 // Every command pays for package initialization, and cron starts lockkeeper run for each task. The trace's format is
-// documented at https://pkg.go.dev/runtime#hdr-Environment_Variables.
+// documented at https://pkg.go.dev/runtime#hdr-Environment_Variables. The race detector inflates the allocations.
 func TestInitializationAllocatesLittle(t *testing.T) {
 	t.Parallel()
 	const maxBytes = 3_000_000
