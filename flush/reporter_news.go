@@ -3,11 +3,9 @@ package flush
 import (
 	"reflect"
 	"time"
-)
 
-// scanGrace is how late a scan may be, beyond twice the duration of the previous one, before monitors show it as
-// overdue. Released monitors have this rule built in.
-const scanGrace = 5 * time.Second
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
 
 // news is the part of a report that readers act on. It leaves out the times that advance with every idle scan or
 // pass, which can wait for the next periodic report. Any other field of Member counts, including future ones.
@@ -25,7 +23,7 @@ type scanNews struct {
 func newsOf(m Member) news {
 	scans := make(map[string]scanNews, len(m.Scans))
 	for _, result := range m.Scans {
-		isOverdue := m.ScanDelays[result.Table] > 2*result.Took+scanGrace
+		isOverdue := flushstate.IsScanOverdue(m.ScanDelays[result.Table], result.Took)
 		result.At = time.Time{}
 		result.Took = result.Took.Truncate(time.Second)
 		scans[result.Table] = scanNews{result: result, isOverdue: isOverdue}
