@@ -45,7 +45,8 @@
 //   - If the job halts, "lockkeeper flush status JOB" lists the recovery options. Repopulating Redis needs the
 //     mappings, so give your program a way to call [Engine.Load].
 //   - [Open] detects a clone of the database less reliably than the lockkeeper command does. Give staging its own
-//     Redis server, because a prefix doesn't separate the application's keys. See also [SQL.SetAddress].
+//     Redis server or database number, because a prefix doesn't separate the application's keys. See also
+//     [SQL.SetAddress].
 //
 // # Mappings
 //
