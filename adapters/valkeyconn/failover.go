@@ -101,14 +101,15 @@ func connWriteTimeout(client valkey.Client) (time.Duration, bool) {
 		return 0, false
 	}
 
-	if value = value.FieldByName("mOpt"); value.Kind() != reflect.Pointer || value.Elem().Kind() != reflect.Struct {
+	options := value.FieldByName("mOpt")
+	if options.Kind() != reflect.Pointer || options.Elem().Kind() != reflect.Struct {
 		return 0, false
 	}
 
-	value = value.Elem().FieldByName("ConnWriteTimeout")
-	if !value.IsValid() || !value.CanInt() {
+	timeout := options.Elem().FieldByName("ConnWriteTimeout")
+	if !timeout.IsValid() || !timeout.CanInt() {
 		return 0, false
 	}
 
-	return time.Duration(value.Int()), true
+	return time.Duration(timeout.Int()), true
 }
