@@ -87,7 +87,10 @@ func runBeside(ctx context.Context, app database.Application, db *database.Datab
 	err := phase()
 	stop()
 	running.Wait()
-	all.Latencies = append(all.Latencies, seen.Latencies...)
+
+	// Each session's first transaction includes connecting, which would dominate the p99 of a short phase.
+	warmUp := min(app.Sessions, len(seen.Latencies))
+	all.Latencies = append(all.Latencies, seen.Latencies[warmUp:]...)
 	all.Conflicts = append(all.Conflicts, seen.Conflicts...)
 	return errors.Join(err, appErr)
 }
