@@ -88,7 +88,7 @@ func runBeside(ctx context.Context, app database.Application, db *database.Datab
 	stop()
 	running.Wait()
 
-	// Each session's first transaction includes connecting, which would dominate the p99 of a short phase.
+	// The first transactions include connection setup, which would dominate the p99 of a short phase.
 	warmUp := min(app.Sessions, len(seen.Latencies))
 	all.Latencies = append(all.Latencies, seen.Latencies[warmUp:]...)
 	all.Conflicts = append(all.Conflicts, seen.Conflicts...)
