@@ -25,9 +25,9 @@ func (b *bench) measureApplication(ctx context.Context) error {
 		rig.Thousands(2*b.rows))
 	b.head("lrrrrr", "database", "without the flush", rig.Thousands(usualRate)+" counters/s", "under the backlog", "entries/s of the backlog", "failed")
 	for _, db := range b.databases {
-		b.say("%s, application", db.Kind)
+		b.say("%s, application", db)
 		if err := b.measureApplicationOn(ctx, db); err != nil {
-			return fmt.Errorf("%s: %w", db.Kind, err)
+			return fmt.Errorf("%s: %w", db, err)
 		}
 	}
 
@@ -72,7 +72,7 @@ func (b *bench) measureApplicationOn(ctx context.Context, db target) error {
 	}
 
 	alone, usually, behind := p99Of(seen[0]), p99Of(seen[1]), p99Of(seen[2])
-	b.row(db.Kind.String(), rig.FormatNumber(alone, 1), rig.FormatNumber(usually, 1), rig.FormatNumber(behind, 1), rig.Thousands(last.perSecond()),
+	b.row(db.String(), rig.FormatNumber(alone, 1), rig.FormatNumber(usually, 1), rig.FormatNumber(behind, 1), rig.Thousands(last.perSecond()),
 		strconv.Itoa(len(seen[1].Conflicts)+len(seen[2].Conflicts)))
 	return nil
 }

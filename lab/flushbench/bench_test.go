@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
+	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 )
 
 // TestMain makes the test binary a worker if asWorker is set.
@@ -45,10 +46,10 @@ func assertMatches(t *testing.T, report, pattern string) {
 func TestQuickPartsReportFigures(t *testing.T) {
 	requireBenchmark(t)
 
-	for name, kind := range kinds {
+	for name := range strings.SplitSeq(allDatabases, ",") {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && name != "sqlite" {
-				t.Skip("it starts a database server")
+				t.Skip("one database is enough for a short run")
 			}
 			var out strings.Builder
 			err := run(t.Context(), &out, options{
@@ -61,7 +62,7 @@ func TestQuickPartsReportFigures(t *testing.T) {
 			}
 			require.NoError(t, err)
 			for _, want := range []string{
-				`\| ` + kind.String() + `( \| [1-9][0-9,]*){3} \| [0-9.]+ \+`, // the mirror
+				`\| ` + database.Variants[name].String() + `( \| [1-9][0-9,]*){3} \| [0-9.]+ \+`, // the mirror
 				`\| mark script, pipelined \| [1-9][0-9,]* \|`,
 				`\| hash \| 1,200( \| [1-9][0-9,]*){2} \|`, // the flush and the loop
 				`\| counters and queues ÷ the loop, 2 ms away( \| [0-9.]+){3} \|`,

@@ -31,6 +31,8 @@
 //	sql     like hash, with one statement per entry
 //	stream  large entries of a stream
 //
+// The databases are sqlite (with write-ahead logging), sqlite-rollback (with a rollback journal), postgres and mariadb.
+//
 // The orphans, cluster, search, follow, large and memory parts use one database: PostgreSQL if -db lists it, and
 // otherwise the first. The memory part prefers SQLite for its queue. The pools, distance and trips parts use SQLite
 // only if -db lists nothing else.

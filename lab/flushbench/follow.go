@@ -46,7 +46,7 @@ func (b *bench) measureFollow(ctx context.Context) error {
 	db := b.preferred(sqlfence.Postgres)
 	b.section("Delay with follow", "A writer changes random hashes and marks nothing. Plain SQL watches one write in %d in %s, every %s. "+
 		"Redis's CPU time includes the writer's commands. "+
-		"The commands while nothing changes are those of the busiest server, with those inside scripts.", writesPerTick, db.Kind, writeEvery)
+		"The commands while nothing changes are those of the busiest server, with those inside scripts.", writesPerTick, db, writeEvery)
 	b.head("llrrrrrr", "Redis", "method", "keys", "writes/s", "change to row: p50, s", "p99, s",
 		"Redis CPU per row, µs", "commands/s while nothing changes")
 	for i, keys := range []int{b.rows, b.rows / 4} {

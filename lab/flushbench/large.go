@@ -33,7 +33,7 @@ func (b *bench) measureLargeKey(ctx context.Context) error {
 	db := b.preferred(sqlfence.Postgres)
 	b.section("One change in a large key", "A sorted set with %s members and follow, on %s. Each figure is the mean of %d changes, "+
 		"until the key is no longer dirty. The peak includes the first flush. Only PostgreSQL counts the rows read.",
-		rig.Thousands(b.rows), db.Kind, boardChanges)
+		rig.Thousands(b.rows), db, boardChanges)
 	b.head("llrrrrr", "change", "worker", "CPU s of worker + Redis + database", "total", "÷ the first worker", "rows read", "peak, MiB")
 
 	for _, change := range []boardChange{oneScore, oneScoreDeleting, oneRemoval} {

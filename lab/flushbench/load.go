@@ -30,10 +30,10 @@ func (b *bench) measureLoads(ctx context.Context) error {
 
 		loaded, err := b.runWorker(ctx, trial{buffer: u, db: db, do: doLoad})
 		if err = errors.Join(err, b.checkLoaded(ctx, db, u.Entries)); err != nil {
-			return fmt.Errorf("%s: %w", db.Kind, err)
+			return fmt.Errorf("%s: %w", db, err)
 		}
 
-		b.row(db.Kind.String(), rig.FormatNumber(flushed.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds()/flushed.Took.Seconds(), 2),
+		b.row(db.String(), rig.FormatNumber(flushed.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds()/flushed.Took.Seconds(), 2),
 			rig.FormatNumber(loaded.totalCPU().Seconds()/flushed.totalCPU().Seconds(), 2), rig.Thousands(loaded.peakMiB()))
 	}
 

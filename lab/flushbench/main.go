@@ -16,7 +16,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
+	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 )
 
 // options are the flags.
@@ -58,13 +58,10 @@ var parts = map[string]func(*bench, context.Context) error{
 	"orphans": (*bench).measureOrphans, "pools": (*bench).measurePools, "large": (*bench).measureLargeKey,
 }
 
-// kinds are the databases by their names for -db.
-var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": sqlfence.Postgres, "mariadb": sqlfence.MariaDB}
-
 // The defaults of the lists, which have all choices.
 const (
 	allParts     = "speed,produce,take,orphans,far,pools,distance,cluster,trips,search,follow,large,application,load,memory"
-	allDatabases = "sqlite,postgres,mariadb"
+	allDatabases = "sqlite,sqlite-rollback,postgres,mariadb"
 	allLayouts   = "mirror,follow,keys,hash,queue,sql,stream"
 )
 
@@ -155,16 +152,16 @@ func run(ctx context.Context, out io.Writer, o options) (err error) {
 		return err
 	}
 
-	var dialects []sqlfence.Dialect
+	var variants []database.Variant
 	for name := range strings.SplitSeq(b.db, ",") {
-		dialects = append(dialects, kinds[name])
+		variants = append(variants, database.Variants[name])
 	}
 
 	for name := range strings.SplitSeq(b.layouts, ",") {
 		b.selected = append(b.selected, layout(name))
 	}
 
-	if err := b.startDatabases(ctx, dialects); err != nil {
+	if err := b.startDatabases(ctx, variants); err != nil {
 		return err
 	}
 

@@ -31,7 +31,7 @@ func (b *bench) measureMemory(ctx context.Context) error {
 			return err
 		}
 
-		b.row(db.Kind.String(), string(u.Layout), rig.Thousands(u.Entries), rig.Thousands(c.peakMiB()), rig.Thousands(c.perSecond()))
+		b.row(db.String(), string(u.Layout), rig.Thousands(u.Entries), rig.Thousands(c.peakMiB()), rig.Thousands(c.perSecond()))
 	}
 
 	if earlierName != "" {

@@ -26,7 +26,7 @@ func (b *bench) measureDistance(ctx context.Context) error {
 				return err
 			}
 
-			texts := b.compare("2 ms away ÷ the same proxies without a delay", all[0], all[1], db.Kind.String(), string(u.Layout))
+			texts := b.compare("2 ms away ÷ the same proxies without a delay", all[0], all[1], db.String(), string(u.Layout))
 			b.row(texts...)
 			shares = append(shares, all[0].median(func(c cell) float64 { return 100 * c.proxies.Seconds() / c.Took.Seconds() }))
 		}
@@ -58,7 +58,7 @@ func (b *bench) measureCluster(ctx context.Context) error {
 	}
 
 	b.headOfComparison(b.three.name, b.one.name, "database")
-	texts := b.compare("taken keys on 3 primaries ÷ one server, 2 ms away", all[0], all[1], db.Kind.String())
+	texts := b.compare("taken keys on 3 primaries ÷ one server, 2 ms away", all[0], all[1], db.String())
 	b.row(texts...)
 	return nil
 }
@@ -115,6 +115,6 @@ func (b *bench) countTrips(ctx context.Context, t trial) error {
 		ofDatabase = perThousand(c.trips.database)
 	}
 
-	b.row(t.on.name, t.db.Kind.String(), string(t.Layout), perThousand(c.trips.redis), ofDatabase, perThousand(c.trips.allRedis))
+	b.row(t.on.name, t.db.String(), string(t.Layout), perThousand(c.trips.redis), ofDatabase, perThousand(c.trips.allRedis))
 	return nil
 }

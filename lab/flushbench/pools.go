@@ -32,7 +32,7 @@ func (b *bench) measurePools(ctx context.Context) error {
 				}
 
 				work := "counters on a plain pool ÷ the binary's settings, " + route.name
-				b.row(b.compare(work, all[0], all[1], db.Kind.String(), route.name, string(u.Layout))...)
+				b.row(b.compare(work, all[0], all[1], db.String(), route.name, string(u.Layout))...)
 			}
 		}
 	}

@@ -107,9 +107,9 @@ type target struct {
 }
 
 // startDatabases starts the databases of -db, which run until the run ends.
-func (b *bench) startDatabases(ctx context.Context, kinds []sqlfence.Dialect) error {
-	for _, kind := range kinds {
-		db, err := database.Start(ctx, kind, b.tb.Dir)
+func (b *bench) startDatabases(ctx context.Context, variants []database.Variant) error {
+	for _, variant := range variants {
+		db, err := database.Start(ctx, variant, b.tb.Dir)
 		if err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ func (b *bench) measureSpeeds(ctx context.Context) error {
 		}
 
 		toLimit := b.noteRatio("new rows of a mirror ÷ the database alone", rig.Median(all[0].dividedBy(all[2], cell.perSecond)))
-		b.row(db.Kind.String(), all[0].rate(), all[1].rate(), all[2].rate(), all[0].cpuPerRow(), toLimit)
+		b.row(db.String(), all[0].rate(), all[1].rate(), all[2].rate(), all[0].cpuPerRow(), toLimit)
 	}
 
 	return nil

@@ -40,7 +40,7 @@ func (b *bench) compareWithLoop(ctx context.Context, p path, work string) error 
 				return err
 			}
 
-			texts := b.compare(work, all[0], all[1], db.Kind.String(), string(u.Layout))
+			texts := b.compare(work, all[0], all[1], db.String(), string(u.Layout))
 			b.row(texts...)
 		}
 	}

@@ -46,7 +46,7 @@ type trial struct {
 }
 
 func (t trial) name() string {
-	name := fmt.Sprint(t.db.Kind, " ", t.Layout, " ", t.Entries, " ", t.do, " ", t.on.name, " ", t.path, " ", t.start, " ", t.Change)
+	name := fmt.Sprint(t.db, " ", t.Layout, " ", t.Entries, " ", t.do, " ", t.on.name, " ", t.path, " ", t.start, " ", t.Change)
 	for _, flag := range []struct {
 		word  string
 		isSet bool

@@ -60,7 +60,7 @@ func runChaos(t *testing.T, opts options) (output string, err error) {
 func TestChaos(t *testing.T) {
 	requireChaos(t)
 	allEpisodes := regexp.MustCompile("")
-	for _, db := range []string{"sqlite", "postgres", "mariadb"} {
+	for _, db := range []string{"sqlite", "sqlite-rollback", "postgres", "mariadb"} {
 		t.Run(db, func(t *testing.T) {
 			_, err := runChaos(t, options{duration: 5 * time.Second, episodes: allEpisodes, db: db})
 			assert.NoError(t, err)

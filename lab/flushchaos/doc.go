@@ -1,7 +1,7 @@
 // Command flushchaos injects faults into a flush job on real servers, and verifies that no change is lost and no stale
 // value is written. Run it from the repository root:
 //
-//	make chaos-flush ARGS='[-duration 3m] [-db sqlite,postgres,mariadb] [-episodes RE] [-seed N] [-keep DIR] [-plant BUG]'
+//	make chaos-flush ARGS='[-duration 3m] [-db sqlite,sqlite-rollback,postgres,mariadb] [-episodes RE] [-seed N] [-keep DIR] [-plant BUG]'
 //
 // Writers update hashes, strings, JSON, sets, lists, sorted sets and streams at full speed. Most use flush.Producer,
 // and one marks its own keys. They keep moving to new keys, so that later writes don't mask corruption. They also plant

@@ -101,7 +101,7 @@ func (r *takeRun) stormFollows(ctx context.Context) (err error) {
 	}
 	failed := n.run(ctx, faults)
 	fmt.Fprintf(r.out, "%s, Redis as %s, seed %d: %d writes confirmed; comparisons of all rows, by the method at that time: %v\n",
-		r.db.Kind, r.follow, r.seed, r.confirmed.Load(), methods)
+		r.db, r.follow, r.seed, r.confirmed.Load(), methods)
 	return errors.Join(failed, err)
 }
 

@@ -223,7 +223,7 @@ func (r *run) printMirrorFigures(line func(format string, args ...any), v *verdi
 
 	h := r.fleet.heard
 	line("%s, seed %d: %d writes confirmed (%d deletes), %d without an answer; %d keys and %d rows compared, %d keys gone, %d leftovers of deleted streams",
-		r.db.Kind, r.seed, confirmed, deletes, unknown, v.keys, v.rows, v.gone, v.leftovers)
+		r.db, r.seed, confirmed, deletes, unknown, v.keys, v.rows, v.gone, v.leftovers)
 	line("%d terms, %d batches, %d rows set, %d keys deleted; %d stale writes refused by the database, %d stale acknowledgements by Redis, of %d freezes",
 		h.terms, h.batches, h.stats.Upserts, h.stats.Deletes, h.refusedDB, h.refusedAck, h.freezes)
 	line("%d keys parked in all, %d of them mended by writers; %d planted for good; drained in %.1f s after the end",

@@ -18,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/lab/rig"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
+	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 )
 
 // options are the flags.
@@ -57,7 +57,7 @@ func main() {
 	o := options{episodes: new(regexp.Regexp)}
 	flag.DurationVar(&o.duration, "duration", 3*time.Minute, "how long the random faults last on each database")
 	flag.TextVar(o.episodes, "episodes", regexp.MustCompile("likes|emptied|snapshot|copy|edit"), "play the episodes whose names match this regular expression")
-	flag.StringVar(&o.db, "db", "sqlite,postgres,mariadb", "the databases; mysql is a further one")
+	flag.StringVar(&o.db, "db", "sqlite,sqlite-rollback,postgres,mariadb", "the databases; mysql is a further one")
 	flag.Uint64Var(&o.seed, "seed", 0, "decides the writes and the faults, but not their timing; 0 means a random seed")
 	flag.StringVar(&o.keep, "keep", "", "keep the logs in this folder")
 	flag.StringVar(&o.plant, "plant", "", "give the workers a bug: "+strings.Join(plants, ", "))
@@ -81,9 +81,6 @@ type silent struct{}
 
 // Printf implements the logger of go-redis.
 func (silent) Printf(context.Context, string, ...any) {}
-
-// kinds are the databases by their names for -db.
-var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": sqlfence.Postgres, "mariadb": sqlfence.MariaDB, "mysql": sqlfence.MySQL}
 
 // errViolated is the error of a run that has found violations.
 var errViolated = errors.New("invariants were violated, see above")
@@ -112,20 +109,20 @@ func chaos(ctx context.Context, w io.Writer, o options) error {
 
 	violations := 0
 	for name := range strings.SplitSeq(o.db, ",") {
-		kind, known := kinds[name]
+		variant, known := database.Variants[name]
 		if !known {
-			return fmt.Errorf("unknown database %q: use sqlite, postgres, mariadb or mysql", name)
+			return fmt.Errorf("unknown database %q: use sqlite, sqlite-rollback, postgres, mariadb or mysql", name)
 		}
 
 		r := &run{options: o, out: w, dir: filepath.Join(dir, name), faults: make(map[string]int), rng: rand.New(rand.NewPCG(o.seed, 2000))}
-		fmt.Fprintf(w, "chaos on %s for %s with seed %d\n", kind, o.duration, o.seed)
+		fmt.Fprintf(w, "chaos on %s for %s with seed %d\n", variant, o.duration, o.seed)
 		play := r.run
 		if o.take != "" || o.follow != "" {
 			play = (&takeRun{run: r}).runTakes
 		}
 
-		if err := play(ctx, kind); err != nil && !errors.Is(err, errViolated) {
-			return fmt.Errorf("%s: %w (the logs are in %s)", kind, err, r.dir)
+		if err := play(ctx, variant); err != nil && !errors.Is(err, errViolated) {
+			return fmt.Errorf("%s: %w (the logs are in %s)", variant, err, r.dir)
 		}
 
 		r.print(w, &r.verdict)

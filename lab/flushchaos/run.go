@@ -18,7 +18,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // A run is the chaos on one database.
@@ -47,7 +46,7 @@ type run struct {
 
 // run starts the servers, the workers and the writers, plays the episodes, makes the faults, waits until no key
 // is dirty, and fills the verdict. If a violation ends it early, the error matches errViolated.
-func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (err error) {
+func (r *run) run(ctx context.Context, variant database.Variant) (err error) {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
@@ -59,7 +58,7 @@ func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (err error) {
 
 	defer func() { r.redis.Kill() }()
 
-	if r.db, err = database.Start(ctx, kind, r.dir); err != nil {
+	if r.db, err = database.Start(ctx, variant, r.dir); err != nil {
 		return err
 	}
 

@@ -49,7 +49,7 @@ func takeMappings() []flush.Mapping {
 }
 
 // runTakes is run for such a job.
-func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err error) {
+func (r *takeRun) runTakes(ctx context.Context, variant database.Variant) (err error) {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err erro
 		return err
 	}
 
-	if r.db, err = database.Start(ctx, kind, r.dir); err != nil {
+	if r.db, err = database.Start(ctx, variant, r.dir); err != nil {
 		return err
 	}
 

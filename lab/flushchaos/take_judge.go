@@ -49,7 +49,7 @@ func (r *takeRun) judgeTakes(ctx context.Context) error {
 	}
 
 	fmt.Fprintf(r.out, "%s, Redis as %s, seed %d: %d increments and entries confirmed to the writers, %d kept by Redis and compared\n",
-		r.db.Kind, r.take, r.seed, confirmed, kept)
+		r.db, r.take, r.seed, confirmed, kept)
 	return nil
 }
 

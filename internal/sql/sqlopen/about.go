@@ -48,6 +48,8 @@ type Settings struct {
 	HidesIdleLimit bool
 	Dropped        []string // the names of the settings in PGOPTIONS that a pooler has not passed on
 
+	HasRollbackJournal bool // an SQLite file doesn't use write-ahead logging
+
 	Loose  []LooseSetting
 	Hidden []string // the names of those that may be loose, and that the server does not tell
 }
@@ -72,6 +74,8 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 	var settings []setting
 	switch d.kind {
 	case sqlfence.SQLite:
+		isWAL, err := usesWAL(ctx, db)
+		found.HasRollbackJournal = err == nil && !isWAL
 	case sqlfence.Postgres:
 		var limit string
 		found.HidesIdleLimit = db.QueryRowContext(ctx, "SHOW idle_in_transaction_session_timeout").Scan(&limit) != nil

@@ -6,7 +6,7 @@
 //	db, dialect, err := sqlopen.Open(ctx, "mysql://app:secret@db.example.com:3306/game?tls=true")
 //
 // For SQLite, use sqlite:PATH, sqlite:///absolute/path, or a bare path that ends in .db or .sqlite. Only one host can
-// use the file, because SQLite's write-ahead log doesn't work on a network file system.
+// use the file, because SQLite's locking is unreliable on a network file system.
 //
 // PostgreSQL connection strings are the same as for psql, and are parsed by pgx. If Open detects a pooler such as
 // PgBouncer, it disables prepared statements and omits the session settings that the pooler rejects.

@@ -103,8 +103,13 @@ func poolerOutage(err error) string {
 }
 
 // IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
-// is starting or stopping, or has no free connection for this user. The same goes for a pooler in front of it.
+// is starting or stopping, or has no free connection for this user. The same goes for a pooler in front of it, and
+// for an SQLite file that another program has locked.
 func IsDown(err error) bool {
+	if isBusy(err) {
+		return true
+	}
+
 	switch sqlerr.Code(err) {
 	case "57P01", "57P03", "53300", "1040", "1053", "1203", "1226":
 		return true

@@ -38,6 +38,7 @@ type Database struct {
 	path   string  // of the SQLite file
 	server *server // of the others; it never changes
 	limits limits
+	access Access
 
 	tripleSlash bool // the URL is sqlite:///PATH, which SQLAlchemy reads as a relative path
 
@@ -93,8 +94,8 @@ func Open(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
 }
 
 // Open connects to the database and checks that it is usable. It also returns the kind, which is MySQL
-// or MariaDB whatever the URL says. An SQLite file is created if it is missing. Open takes 15 seconds
-// at most, unless the URL allows more. The caller closes the database.
+// or MariaDB whatever the URL says. By default, it creates a missing SQLite file; see Access. Open takes
+// 15 seconds at most, unless the URL allows more. The caller closes the database.
 func (d Database) Open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
 	timeout := firstConnect
 	if d.server != nil {

@@ -100,7 +100,7 @@ func TestEverySQLiteConnectionHasItsPragmas(t *testing.T) {
 
 		for pragma, want := range map[string]string{
 			"journal_mode": "wal",
-			"synchronous":  "2", // FULL
+			"synchronous":  "3", // EXTRA
 			"busy_timeout": "5000",
 			"foreign_keys": "1",
 		} {
@@ -151,8 +151,6 @@ func TestRelativePathSurvivesChdir(t *testing.T) {
 
 	tables := storetest.QueryValue[int](t, db, "SELECT count(*) FROM sqlite_schema")
 	assert.Equal(t, tables, 1, "new connections must open the same file")
-	probes, _ := filepath.Glob(filepath.Join(dir, "*probe*"))
-	assert.Len(t, probes, 0, "Open must remove its probe file")
 }
 
 func TestOpenExplainsFileErrors(t *testing.T) {
@@ -161,7 +159,7 @@ func TestOpenExplainsFileErrors(t *testing.T) {
 	require.NoError(t, os.WriteFile(text, []byte(strings.Repeat("this is no database\n", 100)), 0o600))
 	type testCase struct{ path, want string }
 	tests := map[string]testCase{
-		"missing directory": {path: filepath.Join(dir, "none", "x.db"), want: "does not exist: create it"},
+		"missing directory": {path: filepath.Join(dir, "none", "x.db"), want: "does not exist: correct the path, or create it"},
 		"parent is a file":  {path: filepath.Join(text, "x.db"), want: "not a"},
 		"directory":         {path: dir, want: "this is a directory, not a file"},
 		"text file":         {path: text, want: "file is not a database"},

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -15,21 +16,54 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// A Variant is a kind of database, and for SQLite its journal mode.
+type Variant struct {
+	Kind               sqlfence.Dialect
+	HasRollbackJournal bool // instead of write-ahead logging
+}
+
+// Variants are the databases by their names on a command line.
+var Variants = map[string]Variant{
+	"sqlite":          {Kind: sqlfence.SQLite},
+	"sqlite-rollback": {Kind: sqlfence.SQLite, HasRollbackJournal: true},
+	"postgres":        {Kind: sqlfence.Postgres},
+	"mariadb":         {Kind: sqlfence.MariaDB},
+	"mysql":           {Kind: sqlfence.MySQL},
+}
+
+func (v Variant) String() string {
+	if v.HasRollbackJournal {
+		return v.Kind.String() + " with a rollback journal"
+	}
+
+	return v.Kind.String()
+}
+
 // A Database is a database for one run: a server of its own, or a SQLite file.
 type Database struct {
-	Kind   sqlfence.Dialect
+	Variant
 	URL    string          // for Open
 	Server *sqltest.Server // nil for SQLite
 }
 
-// Start starts a server with its default durability. For SQLite it only names a file in dir.
-func Start(ctx context.Context, kind sqlfence.Dialect, dir string) (*Database, error) {
-	d := &Database{Kind: kind}
+// Start starts a server with its default durability. For SQLite, it creates a file in dir.
+func Start(ctx context.Context, v Variant, dir string) (*Database, error) {
+	d := &Database{Variant: v}
+	kind := v.Kind
 	of := map[sqlfence.Dialect]sqltest.Kind{sqlfence.Postgres: sqltest.Postgres, sqlfence.MariaDB: sqltest.MariaDB, sqlfence.MySQL: sqltest.MySQL}
 	switch {
+	case v.HasRollbackJournal:
+		path := filepath.Join(dir, "rollback.db")
+		d.URL = "sqlite:" + path
+		return d, os.WriteFile(path, nil, 0o600) // an existing file keeps SQLite's default journal
 	case kind == sqlfence.SQLite:
 		d.URL = "sqlite:" + filepath.Join(dir, "flush.db")
-		return d, nil
+		db, _, err := sqlopen.Open(ctx, d.URL) // a new file gets write-ahead logging
+		if err != nil {
+			return nil, err
+		}
+
+		return d, db.Close()
 	case of[kind] == 0:
 		return nil, fmt.Errorf("database: no database of kind %s", kind)
 	}
@@ -70,7 +104,7 @@ func OpenPlain(kind sqlfence.Dialect, rawURL string) (*sql.DB, error) {
 	case sqlfence.Postgres:
 		return sql.Open("pgx", rawURL)
 	case sqlfence.SQLite:
-		const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+		const options = "?_txlock=immediate&_pragma=busy_timeout(5000)"
 		return sql.Open("sqlite", strings.TrimPrefix(rawURL, "sqlite:")+options)
 	}
 

@@ -1,0 +1,151 @@
+package sqlopen
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
+)
+
+// With a rollback journal, a commit waits for the current readers, and keeps new ones out in the meantime:
+// https://sqlite.org/lockingv3.html#writer_starvation. This file makes a blocked commit give up within a second, so that
+// one long query doesn't make the application's other queries time out.
+
+const (
+	usualWait  = "busy_timeout(5000)"
+	commitWait = "busy_timeout(700)" // a waiting reader polls every 100 ms, so it is out for less than a second
+
+	// readersTurn is the pause after a blocked commit, in which the waiting readers acquire their locks.
+	readersTurn = 300 * time.Millisecond
+
+	// statementAttempts lets a statement outside a transaction wait about as long as usualWait.
+	statementAttempts = 5
+)
+
+// The costs of a rollback journal, for the log and for doctor.
+const (
+	RollbackJournalNote = "the SQLite file uses a rollback journal"
+	RollbackJournalCost = "readers and backups need a busy timeout, or .dump can silently be empty; " +
+		"a long query holds up the flush, so Redis keys can expire unwritten"
+)
+
+// A fileConn is a connection of the SQLite driver.
+type fileConn interface {
+	driver.Conn
+	driver.ConnBeginTx
+	driver.ConnPrepareContext
+	driver.ExecerContext
+	driver.QueryerContext
+	driver.Pinger
+	driver.SessionResetter
+	driver.Validator
+}
+
+// adaptToJournal returns conn itself if its file uses write-ahead logging, which no program can turn off while conn is
+// open. It closes conn if it fails.
+func adaptToJournal(ctx context.Context, conn fileConn) (driver.Conn, error) {
+	mode, err := readJournalMode(ctx, conn)
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+
+	if mode == walMode {
+		return conn, nil
+	}
+
+	// A transaction that spills its cache to the file keeps readers out from then on.
+	if _, err := conn.ExecContext(ctx, "PRAGMA cache_spill(OFF)", nil); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+
+	return &yieldingConn{fileConn: conn}, nil
+}
+
+func readJournalMode(ctx context.Context, conn fileConn) (string, error) {
+	rows, err := conn.QueryContext(ctx, "PRAGMA journal_mode", nil)
+	if err != nil {
+		return "", err
+	}
+
+	row := make([]driver.Value, 1)
+	err = rows.Next(row)
+	mode, _ := row[0].(string)
+	return mode, errors.Join(err, rows.Close())
+}
+
+// A yieldingConn is a connection whose commits give way to long queries.
+type yieldingConn struct {
+	fileConn
+	isInTransaction bool
+}
+
+// ExecContext treats a statement outside a transaction as a commit. SQLite rolls it back if it is blocked, so it is safe
+// to repeat. If query has several statements, they must be idempotent.
+func (c *yieldingConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Result, err error) {
+	if c.isInTransaction {
+		return c.fileConn.ExecContext(ctx, query, args)
+	}
+
+	for range statementAttempts {
+		err = c.commit(ctx, func() (err error) {
+			result, err = c.fileConn.ExecContext(ctx, query, args)
+			return err
+		})
+		if !isBusy(err) {
+			return result, err
+		}
+	}
+
+	return nil, fmt.Errorf("a long query or transaction is blocking the write: %w", err)
+}
+
+func (c *yieldingConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+	tx, err := c.fileConn.BeginTx(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	c.isInTransaction = true
+	return &yieldingTx{tx: tx, conn: c, ctx: ctx}, nil
+}
+
+// commit calls write with commitWait in effect. If write is blocked, it must release its locks.
+func (c *yieldingConn) commit(ctx context.Context, write func() error) error {
+	c.setWait(commitWait)
+	defer c.setWait(usualWait)
+
+	err := write()
+	if isBusy(err) {
+		_ = backoff.Sleep(ctx, readersTurn, nil) // err is the one to report
+	}
+
+	return err
+}
+
+func (c *yieldingConn) setWait(pragma string) {
+	_, _ = c.fileConn.ExecContext(context.Background(), "PRAGMA "+pragma, nil) // it neither waits nor touches the file
+}
+
+type yieldingTx struct {
+	tx   driver.Tx
+	conn *yieldingConn
+	ctx  context.Context // the transaction's, because Commit gets none
+}
+
+func (t *yieldingTx) Commit() error {
+	t.conn.isInTransaction = false
+	err := t.conn.commit(t.ctx, t.tx.Commit) // the driver rolls back if the commit fails
+	if isBusy(err) {
+		return fmt.Errorf("a long query is blocking the commit, because the file doesn't use write-ahead logging: %w", err)
+	}
+
+	return err
+}
+
+func (t *yieldingTx) Rollback() error {
+	t.conn.isInTransaction = false
+	return t.tx.Rollback()
+}
