@@ -69,7 +69,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 	case err != nil:
 		return control, err
 	}
-	if err := checkIdentity(control, binding); err != nil {
+	if err := g.checkIdentity(ctx, control, binding); err != nil {
 		return control, err
 	}
 
@@ -90,7 +90,7 @@ func (g *Guard) readBinding(ctx context.Context, db Database, control ledger.Con
 	// A bound job's database has an identity. One without is the wrong database, or has lost Lockkeeper's tables.
 	// checkIdentity's error says which.
 	if binding.Identity == noIdentity {
-		return binding, checkIdentity(control, binding)
+		return binding, g.checkIdentity(ctx, control, binding)
 	}
 
 	binding.IsClaimed, err = g.wasClaimed(ctx, db)
@@ -118,7 +118,8 @@ func (g *Guard) explainLostControl(
 		return flushstate.LossEvidence{}, err
 	}
 	if diagnosis.databaseIsCopy && !g.AdoptDatabase {
-		return flushstate.LossEvidence{}, fmt.Errorf("%w: this one (%s) is a copy of it", ErrOtherDatabase, location)
+		err := fmt.Errorf("%w: this one (%s) is a copy of it", ErrOtherDatabase, location)
+		return flushstate.LossEvidence{}, &flushstate.OtherDatabaseError{Err: err, IsCopy: true}
 	}
 	return diagnosis.evidence, nil
 }

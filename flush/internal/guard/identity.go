@@ -29,7 +29,7 @@ func (g *Guard) CheckBinding(ctx context.Context, db Database) error {
 	if err != nil {
 		return err
 	}
-	if err := checkIdentity(control, binding); err != nil {
+	if err := g.checkIdentity(ctx, control, binding); err != nil {
 		return err
 	}
 	known := control.Locations()
@@ -122,7 +122,7 @@ func (g *Guard) isOldCopy(ctx context.Context, db Database, control ledger.Contr
 }
 
 // checkIdentity fails if the job is bound to a different identity than the one that was found.
-func checkIdentity(control ledger.Control, found ledger.Binding) error {
+func (g *Guard) checkIdentity(ctx context.Context, control ledger.Control, found ledger.Binding) error {
 	expected := control.Database()
 	if !isBound(control) || found.Identity == expected {
 		return nil
@@ -133,11 +133,24 @@ func checkIdentity(control ledger.Control, found ledger.Binding) error {
 	if found.Location != nil && control.Locations().IsHome(*found.Location) {
 		return &DroppedError{Tables: ownTablesOf(control), IsRemade: true}
 	}
-	return fmt.Errorf("%w: expected identity %s, found %s", ErrOtherDatabase, expected, found.Identity)
+
+	other := &flushstate.OtherDatabaseError{
+		Err: fmt.Errorf("%w: expected identity %s, found %s", ErrOtherDatabase, expected, found.Identity),
+	}
+	if known := control.Locations(); !known.IsEmpty() {
+		other.Previous = known.Current.String()
+	}
+	status, err := g.Job.Ledger.ReadStatus(ctx)
+	other.IsInUse = err != nil || status.HasActiveWorker() || status.HasReadyWorker()
+	return other
 }
 
 func copyError(locations flushstate.Locations, ours flushstate.Location) error {
-	return fmt.Errorf("%w: this one (%s) is a copy of it (%s)", ErrOtherDatabase, ours, locations.Current)
+	return &flushstate.OtherDatabaseError{
+		Err:      fmt.Errorf("%w: this one (%s) is a copy of it (%s)", ErrOtherDatabase, ours, locations.Current),
+		Previous: locations.Current.String(),
+		IsCopy:   true,
+	}
 }
 
 // recordCurrentLocation updates the location of the active worker's database, which a restart or failover

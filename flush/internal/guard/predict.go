@@ -2,11 +2,46 @@ package guard
 
 import (
 	"context"
+	"errors"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// This file predicts whether a worker would halt the job, for callers that must not halt it themselves.
+// This file predicts whether a worker would halt the job or refuse its database, for callers that must write nothing.
+
+// PreviewBinding fails with ErrOtherDatabase if a worker would refuse db, now or after the migration. db must keep
+// checkpoints. Unlike CheckBinding, it doesn't challenge the active worker, so it can mistake a replica for a copy.
+func (g *Guard) PreviewBinding(ctx context.Context, db Database) error {
+	if g.AdoptDatabase {
+		return nil
+	}
+	control, err := g.Job.Ledger.ReadControl(ctx)
+	if err != nil || !isBound(control) {
+		return err
+	}
+
+	known := control.Locations()
+	binding, err := g.identifyDatabase(ctx, db, control)
+	if errors.Is(err, sqlfence.ErrNoTable) {
+		location, err := db.Store.ReadLocation(ctx, known.Current)
+		if err != nil || known.IsHome(location) { // the job's own database has lost Lockkeeper's tables
+			return err
+		}
+		return g.checkIdentity(ctx, control, ledger.Binding{Identity: noIdentity})
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := g.checkIdentity(ctx, control, binding); err != nil {
+		return err
+	}
+	if !known.Admits(*binding.Location) {
+		return copyError(known, *binding.Location)
+	}
+	return nil
+}
 
 // IsEmptied reports whether the job is halted, or will be as soon as a worker notices that Redis has lost its
 // data. It writes nothing.

@@ -26,7 +26,7 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if err != nil {
 		return err
 	}
-	if err := checkIdentity(control, binding); err != nil {
+	if err := g.checkIdentity(ctx, control, binding); err != nil {
 		return err
 	}
 

@@ -103,10 +103,11 @@ type FlushProcess struct {
 	IntervalSeconds float64 `json:"interval_seconds,omitempty"` // older workers don't report it
 
 	// These fields are documented in flush.Member.
-	scanDelays    map[string]time.Duration
-	scanIntervals map[string]time.Duration
-	unmarked      []string
-	troubleSource string
+	scanDelays       map[string]time.Duration
+	scanIntervals    map[string]time.Duration
+	unmarked         []string
+	troubleSource    string
+	previousDatabase string
 }
 
 // Worker roles.
@@ -227,6 +228,8 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		scanIntervals:   m.ScanIntervals,
 		unmarked:        m.Unmarked,
 		troubleSource:   m.TroubleSource,
+
+		previousDatabase: m.PreviousDatabase,
 	}
 
 	if flushstate.IsLegacyPause(m.Trouble, m.TroubleSource) {

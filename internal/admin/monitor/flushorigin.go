@@ -29,7 +29,7 @@ func FlushOnRedis(job string, s flush.Status) Origin {
 }
 
 // subcommandsByName are the flush subcommands that accept a job name instead of a config file.
-var subcommandsByName = []string{"status", "drain", "pause", "resume", "parked"}
+var subcommandsByName = []string{"status", "drain", "pause", "resume", "parked", "forget"}
 
 // goEquivalents maps each other suggested command to what a Go program does instead. A %q stands for its argument.
 var goEquivalents = map[string]string{

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -21,7 +22,7 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
 	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
 	case flushstate.TroubleOfOtherDatabase:
-		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase()
+		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase(p.previousDatabase)
 	case flushstate.TroubleOfDroppedTables:
 		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, so the job can't write", s.listChoicesOfTables(recreateTables)
 	case flushstate.TroubleOfRemadeTables:
@@ -37,8 +38,39 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 // halt.
 const recreateTables = "run --migrate --adopt-database"
 
-func (s *Flush) listChoicesOfDatabase() []Choice {
-	return []Choice{
+// DescribeRefusal explains flush.ErrOtherDatabase to someone who has the config file, and may therefore see addresses.
+func DescribeRefusal(err error) string {
+	var other *flushstate.OtherDatabaseError
+	if !errors.As(err, &other) {
+		return text.Line(strings.TrimPrefix(err.Error(), "flush: "))
+	}
+
+	what := "the job is bound to another database"
+	if other.Previous != "" {
+		what += " (" + text.Line(other.Previous) + ")"
+	}
+
+	if other.IsCopy {
+		what += ", and this one appears to be a copy of it"
+	}
+
+	return what
+}
+
+// ListChoicesOfRefusal returns the recovery options for flush.ErrOtherDatabase, before any worker has reported it.
+func (s *Flush) ListChoicesOfRefusal(err error) []Choice {
+	var other *flushstate.OtherDatabaseError
+	if errors.As(err, &other) {
+		return s.listChoicesOfDatabase(other.PossibleTrial())
+	}
+
+	return s.listChoicesOfTables("run --adopt-database") // they were recreated
+}
+
+// listChoicesOfDatabase returns the recovery options for a worker with another database. For trial, see
+// flushstate.OtherDatabaseError.PossibleTrial.
+func (s *Flush) listChoicesOfDatabase(trial string) []Choice {
+	choices := []Choice{
 		{
 			When:    "If the database URL is wrong, fix it and restart the worker.",
 			Cost:    changesWait,
@@ -50,6 +82,11 @@ func (s *Flush) listChoicesOfDatabase() []Choice {
 			Command: s.origin.Command("run --adopt-database"),
 		},
 	}
+	if trial == "" || s.Active != nil { // a worker may have been elected since the report
+		return choices
+	}
+
+	return append(choices, Choice{When: flushstate.TrialCondition(trial), Cost: flushstate.TrialCost, Command: s.origin.Command("forget")})
 }
 
 func (s *Flush) listChoicesOfTables(fallback string) []Choice {

@@ -9,6 +9,7 @@ var connectionDetails = []*regexp.Regexp{
 	regexp.MustCompile(`(\b(?:dial|read|write) (?:tcp|udp|unix)[46]? )\S*[^\s:]`),              // net.OpError
 	regexp.MustCompile(`(: lookup )[^\s:]+(?: on \S*[^\s:])?`),                                 // net.DNSError
 	regexp.MustCompile(`(\b(?:postgres|postgresql|mysql|mariadb)://)\S*[^\s:]`),                // sqlopen.Database
+	regexp.MustCompile(`(: this one | is a copy of it )\([^()]*(?:\([^()]*\)[^()]*)*\)`),       // flush.ErrOtherDatabase
 	regexp.MustCompile("(failed to connect to )`[^`]*`"),                                       // pgx
 	regexp.MustCompile(`(\s)\S+:\d+ \([^\s()]+\):`),                                            // pgx, for each host
 	regexp.MustCompile(`((?:for|to|,) user |(?:for|FATAL:) role )(?:"[^"]*"|'[^']*'@'[^']*')`), // PostgreSQL and MySQL

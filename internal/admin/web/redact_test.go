@@ -44,6 +44,10 @@ func TestRedactHidesUsersAndAddresses(t *testing.T) {
 			message: "Access denied for user 'app'@'web-1'",
 			want:    "Access denied for user ***",
 		},
+		"copy of a database": {
+			message: "flushed into: this one (staging:5432/shop) is a copy of it (/srv/shop (old)/app.db); 3 keys (a) wait",
+			want:    "flushed into: this one *** is a copy of it ***; 3 keys (a) wait",
+		},
 		"lock name": {
 			message: "user:6379 is held by web:1 (fence 7)",
 			want:    "user:6379 is held by web:1 (fence 7)",

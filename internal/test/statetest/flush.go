@@ -38,6 +38,12 @@ func flushExamples() (examples []Example) {
 	add("replaced", inFile, flush.Status{Successor: "counters"}, free)
 	add("takeover", inFile, flush.Status{Members: []flush.Member{{Label: "web-2", Ready: true}}}, free)
 	add("blocked takeover", inFile, flush.Status{Members: []flush.Member{{Label: "web-2", Trouble: "EOF"}}}, free)
+
+	afterTrial := flush.Status{Members: []flush.Member{{
+		Label: "web-2", Trouble: "unexpected identity", TroubleSource: flushstate.TroubleOfOtherDatabase, PreviousDatabase: "/tmp/blog.db",
+	}}}
+	add("other database after a trial", inFile, afterTrial, free)
+	add("other database after a trial, defined in Go", inGo, afterTrial, free)
 	return examples
 }
 
