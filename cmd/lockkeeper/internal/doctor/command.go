@@ -294,11 +294,7 @@ func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, c
 		d.AcceptEmpty = j.Command("resume --accept-empty")
 	}
 
-	if d.OpenErr = j.CheckFile(); d.OpenErr != nil {
-		return d
-	}
-
-	sink, err := j.Open(ctx)
+	sink, err := j.Open(ctx, flushfile.ToCheck)
 	if err != nil {
 		d.OpenErr = err
 		return d
@@ -306,15 +302,13 @@ func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, c
 	defer sink.Close()
 
 	d.Version, d.User, d.Settings = j.Target.Version(ctx, sink.DB), j.Target.User(), j.Target.ReadSettings(ctx, sink.DB)
-	if d.FenceErr = sink.SQL.Check(ctx); d.FenceErr == nil {
+	d.FenceErr = sink.SQL.Check(ctx)
+	if d.FenceErr == nil {
 		d.TablesErr = sink.CheckMappings(ctx)
-		d.Previous = previousDatabase(ctx, a, j, conn, sink)
-		if engine, err := newEngine(a, conn, sink, j); err == nil {
-			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // checkPermissions reports missing permissions
-			if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
-				d.AcceptRestored = j.Command("resume --accept-restored")
-			}
-		}
+	}
+
+	if engine, err := newEngine(a, conn, sink, j); err == nil {
+		inspectHalts(ctx, engine, j, d)
 	}
 
 	if strings.HasPrefix(d.Version, "MySQL") {
@@ -324,19 +318,19 @@ func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, c
 	return d
 }
 
-// previousDatabase returns the identity of the database that the job previously wrote to, or "" if it is unknown or the
-// same as the sink's.
-func previousDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn, sink *flushfile.Sink) string {
-	reply, err := conn.Eval(ctx, "return redis.call('HGET', KEYS[1], 'database')", []string{flush.KeysOf(a.KeyPrefix(), j.Job).Control}, nil)
-	known, _ := reply.(string)
-	known, _, _ = strings.Cut(known, " (") // strip the suffix that stops older versions from running a job with newer settings
-	if err != nil || known == "" {
-		return "" // checkPermissions reports missing permissions
+// inspectHalts records what would keep a worker from writing to the database. It ignores errors, because checkPermissions
+// and checkTables report their causes.
+func inspectHalts(ctx context.Context, engine *flush.Engine, j *flushfile.Definition, d *Database) {
+	if err := engine.PreviewDatabase(ctx, nil); errors.Is(err, flush.ErrOtherDatabase) {
+		d.Refusal = err
 	}
 
-	if ours, err := sink.Identity(ctx); err != nil || ours == known {
-		return ""
+	if d.FenceErr != nil {
+		return
 	}
 
-	return known
+	d.DataLost, _ = engine.IsEmptied(ctx, nil)
+	if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
+		d.AcceptRestored = j.Command("resume --accept-restored")
+	}
 }

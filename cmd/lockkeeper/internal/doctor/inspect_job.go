@@ -39,7 +39,7 @@ func inspectFlushJob(ctx context.Context, a *cli.App, s *cli.Server, conn lockke
 	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 	defer cancel()
 
-	sink, err := j.Open(ctx)
+	sink, err := j.Open(ctx, flushfile.ToRead)
 	if err != nil {
 		return &FlushJob{Name: j.Job, FindingsErr: err, StatusErr: err}
 	}

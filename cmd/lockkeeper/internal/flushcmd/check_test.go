@@ -121,7 +121,7 @@ func TestCommandsReportMissingDatabase(t *testing.T) {
 	}
 
 	env := []string{"LOCKKEEPER_DATABASE=sqlite:/nowhere/x.db"}
-	want = "lockkeeper: database sqlite:/nowhere/x.db: the directory /nowhere does not exist: create it\n"
+	want = "lockkeeper: database sqlite:/nowhere/x.db: the directory /nowhere does not exist: correct the path, or create it\n"
 	for _, verb := range []string{"migrate", "run"} {
 		clitest.RunWithEnv(t, env, "flush", verb, "-f", none).Assert(t, cli.ExitUnavailable, "", want)
 	}

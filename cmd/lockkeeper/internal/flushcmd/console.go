@@ -176,22 +176,9 @@ func (c *console) explainLoss(ctx context.Context) error {
 	return c.operations().HaltError(s, guessLoss(s))
 }
 
-// openExisting opens the database, but fails instead of creating a missing SQLite file.
-func (c *console) openExisting(ctx context.Context) (*flushfile.Sink, error) {
-	if err := c.NeedDatabase(); err != nil {
-		return nil, err
-	}
-
-	if err := c.CheckFile(); err != nil {
-		return nil, err
-	}
-
-	return c.Open(ctx)
-}
-
 // openReady opens the database for a command that only reads, and checks that the tables exist.
 func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
-	s, err := c.openExisting(ctx)
+	s, err := c.Open(ctx, flushfile.ToRead)
 	if err != nil {
 		return nil, err
 	}

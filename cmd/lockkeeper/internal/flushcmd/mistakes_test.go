@@ -193,7 +193,9 @@ func TestHaltAfterCorrectingURL(t *testing.T) {
 
 			wrong, symptom := "LOCKKEEPER_REDIS="+fixture.redis.URL()+"/1", "no matching Redis keys"
 			if server == "database" {
-				wrong, symptom = "LOCKKEEPER_DATABASE=sqlite:"+clitest.WriteFile(t, "other.db", ""), "MAPPING PAUSED"
+				other := clitest.WriteFile(t, "other.db", "")
+				storetest.Exec(t, clitest.OpenDatabase(t, other), "CREATE TABLE unrelated (id integer)") // an empty file binds no job
+				wrong, symptom = "LOCKKEEPER_DATABASE=sqlite:"+other, "MAPPING PAUSED"
 			}
 			runUntil(append(slices.Clone(fixture.env), wrong), symptom)
 			runUntil(fixture.env, want)

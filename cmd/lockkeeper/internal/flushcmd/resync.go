@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -95,7 +96,7 @@ func (c *console) engineForResync(ctx context.Context) (engine *flush.Engine, cl
 		return c.engine, func() {}
 	}
 
-	sink, err := c.openExisting(ctx)
+	sink, err := c.Open(ctx, flushfile.ToWrite)
 	if err != nil {
 		return c.engine, func() {}
 	}

@@ -2,12 +2,18 @@ package flushcmd
 
 import (
 	"io/fs"
+	"net/http"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // While the SQLite file is missing, the worker waits instead of creating a new one. It then continues with whichever
@@ -66,6 +72,133 @@ func TestWorkerOpensSQLiteFileThatAppearsLater(t *testing.T) {
 	worker.WaitForLog("term began")
 	env.App.DB = clitest.OpenDatabase(t, env.Database)
 	awaitPlayerIDs(env, "1")
+}
+
+const (
+	ownTable         = "  - {keys: 'a:{id}', table: a, create: true, key: {id: int64}, columns: {n: int64}}\n"
+	applicationTable = "  - {keys: 'b:{id}', table: b, key: {id: int64}, columns: {n: int64}}\n"
+	createTableB     = "CREATE TABLE b (id integer PRIMARY KEY, n integer)"
+)
+
+func customSQL(statement string) string {
+	return "  - {name: c, keys: c, source: list, take: true, values: {n: {type: int64, field: value}}, sql: '" + statement + "'}\n"
+}
+
+func TestOnlyAJobThatCreatesAllItsTablesOwnsANewFile(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		mappings string
+		isOwn    bool
+	}{
+		"own table":                     {mappings: ownTable, isOwn: true},
+		"SQL on its own table":          {mappings: ownTable + customSQL("DELETE FROM a WHERE n = :n"), isOwn: true},
+		"application's table":           {mappings: applicationTable},
+		"both tables":                   {mappings: ownTable + applicationTable},
+		"SQL on an application's table": {mappings: ownTable + customSQL("DELETE FROM a WHERE id IN (SELECT id FROM b WHERE n = :n)")},
+		"only SQL":                      {mappings: customSQL("DELETE FROM b WHERE n = :n")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := clitest.NewFlushEnv(t, "")
+			writeConfig(env, "mappings:\n"+tt.mappings)
+
+			result := env.Flush("migrate")
+
+			wantMode := "delete"
+			if tt.isOwn {
+				wantMode = "wal"
+			}
+			assert.Equal(t, queryColumn(t, clitest.OpenDatabase(t, env.Database), "PRAGMA journal_mode"), wantMode)
+			assert.Equal(t, strings.Contains(result.Stderr, "created a new SQLite file"), !tt.isOwn, result.Stderr)
+		})
+	}
+}
+
+func TestWorkerWaitsForTheApplicationsFile(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "")
+	writeConfig(env, "mappings:\n"+ownTable+applicationTable)
+
+	worker := clitest.Start(t, nil, env.Args("run", append([]string{"--migrate"}, clitest.WithMetrics...)...)...)
+
+	worker.WaitForLog("no such file: " + env.Database)
+	code, _ := worker.Get("/readyz")
+	assert.Equal(t, code, http.StatusServiceUnavailable)
+
+	storetest.Exec(t, clitest.OpenDatabase(t, env.Database), createTableB)
+	worker.WaitForLog("term began")
+}
+
+func TestJobIsNotBoundToAFileWithOnlyLockkeepersTables(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "")
+	writeConfig(env, "mappings:\n"+applicationTable)
+	env.Flush("migrate").Assert(t, cli.ExitFailed, "", "created a new SQLite file")
+	stray := env.Database + " has only Lockkeeper's own tables"
+
+	env.Flush("load").Assert(t, cli.ExitUnavailable, "", stray)
+	worker := startWorker(env)
+	worker.WaitForLog(stray)
+	assertReply(env, int64(0), "HEXISTS", "lockkeeper:flush:{players}:control", "database")
+
+	app := clitest.OpenDatabase(t, env.Database)
+	storetest.Exec(t, app, "PRAGMA busy_timeout = 60000; "+createTableB)
+	worker.WaitForLog("term began")
+	worker.Stop()
+
+	storetest.Exec(t, app, "DROP TABLE b")
+	startActiveWorker(env) // the job has run here
+}
+
+func TestCommandsThatOnlyLookLeaveTheFileAndItsDirectoryAlone(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "")
+	writeConfig(env, "mappings:\n"+applicationTable)
+	require.NoError(t, os.WriteFile(env.Database, nil, 0o600))
+	env.App = clitest.NewApplication(t, env.Redis, "", env.Database)
+	env.Exec(createTableB + "; INSERT INTO b VALUES (1, 1);" + env.Flush("migrate", "--print").Stdout)
+	closeDatabase(env)
+	writeMarked(env, "b:1", "HSET", "n", "1")
+	before := clitest.ReadFile(t, env.Database)
+	dir, past := filepath.Dir(env.Database), time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	require.NoError(t, os.Chtimes(dir, past, past))
+
+	for _, command := range []string{"plan", "check --tables", "verify", "load --dry-run"} {
+		t.Run(command, func(t *testing.T) {
+			env.Flush(command).Assert(t, cli.ExitOK, "", "")
+
+			assert.True(t, clitest.ReadFile(t, env.Database) == before, "the file must be unchanged")
+			info, err := os.Stat(dir)
+			require.NoError(t, err)
+			assert.Equal(t, info.ModTime().UTC(), past, "the directory's modification time")
+		})
+	}
+}
+
+func TestUnwritableSQLiteFileIsRejected(t *testing.T) {
+	t.Parallel()
+	for mode, planCode := range map[string]int{"DELETE": cli.ExitUnavailable, "WAL": cli.ExitOK} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			env := clitest.NewFlushEnv(t, "").Migrate()
+			env.Exec("PRAGMA journal_mode = " + mode)
+			closeDatabase(env)
+			require.NoError(t, os.Chmod(env.Database, 0o400))
+			runAsOwner := func(command string) clitest.Result {
+				cmd := clitest.Command(t, nil, env.Args(command)...)
+				if os.Geteuid() == 0 { // root ignores file modes, unless it loses its capabilities
+					cmd.Path = clitest.RequireProgram(t, "setpriv")
+					cmd.Args = append([]string{"setpriv", "--bounding-set=-dac_override"}, cmd.Args...)
+				}
+				return clitest.RunCommand(t, cmd)
+			}
+
+			for _, command := range []string{"run", "migrate", "check --tables", "load"} {
+				runAsOwner(command).Assert(t, cli.ExitUnavailable, "", "this user can't write the file")
+			}
+			runAsOwner("plan").Assert(t, planCode, "", "")
+		})
+	}
 }
 
 // closeDatabase closes the test's own connections, which would keep the old file open.
