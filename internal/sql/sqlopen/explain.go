@@ -139,7 +139,8 @@ func (d Database) reasonOfNetwork(err error) string {
 			"set ssl_cert and ssl_key on the server, or replace the URL's TLS options with ssl-mode=REQUIRED " +
 			"to encrypt without verification"
 	case errors.As(err, new(x509.HostnameError)):
-		return "the server's certificate is not trusted, because it was issued for another hostname: connect to that hostname, or verify only the CA with " + d.tlsWords().verifyCA
+		return "the server's certificate is not trusted, because it was issued for another hostname: connect to that hostname; " +
+			"if the certificate is from a private CA, you can instead verify only that CA with " + d.tlsWords().verifyCA + "&" + d.tlsWords().caFile
 	case errors.As(err, new(x509.CertificateInvalidError)):
 		return "the server's certificate is not trusted: check its validity period and this host's clock"
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(x509.UnknownAuthorityError)):

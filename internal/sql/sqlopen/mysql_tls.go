@@ -62,7 +62,8 @@ func (o *mysqlOptions) addTLSMode(given option) error {
 	return nil
 }
 
-// completeTLS raises the mode so that each file of the URL is used.
+// completeTLS raises the mode so that each file of the URL is used, and only a CA file can replace the check of the
+// server's name.
 func (o *mysqlOptions) completeTLS() error {
 	switch {
 	case (o.certFile == "") != (o.keyFile == ""):
@@ -71,6 +72,8 @@ func (o *mysqlOptions) completeTLS() error {
 		return &optionError{"ssl-mode", "disables TLS, but the URL also specifies a certificate: remove one of them"}
 	case o.caFile != "":
 		o.tlsMode = max(o.tlsMode, tlsVerifyCA)
+	case o.tlsMode == tlsVerifyCA: // anyone can get a certificate from one of the system's CAs
+		o.tlsMode = tlsVerifyIdentity
 	case o.certFile != "":
 		o.tlsMode = max(o.tlsMode, tlsRequired)
 	}
@@ -131,7 +134,7 @@ func verifiesInJDBC(parts urlParts) bool {
 	})
 }
 
-// verifyAuthority checks the certificates of a server, but not its name. Without roots, those of the machine count.
+// verifyAuthority checks the certificates of a server, but not its name.
 func verifyAuthority(chain []*x509.Certificate, roots *x509.CertPool) error {
 	intermediates := x509.NewCertPool()
 	for _, certificate := range chain[1:] {

@@ -120,6 +120,15 @@ func (o *postgresOptions) parse() (*pgx.ConnConfig, error) {
 		}
 	}
 
+	// Anyone can get a certificate from one of the system's CAs, so only its name proves anything (GHSA-w722-7wvf-5whx).
+	checksOnlySystemCAs := func(config *tls.Config) bool { return config.VerifyPeerCertificate != nil && config.RootCAs == nil }
+	if slices.ContainsFunc(tlsConfigs(cfg), checksOnlySystemCAs) {
+		cfg, err = pgx.ParseConfig(o.head + o.forDriver.with(option{"sslmode", "verify-full"}).query())
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	if o.needsTLS13 {
 		for _, config := range tlsConfigs(cfg) {
 			config.MinVersion = tls.VersionTLS13
