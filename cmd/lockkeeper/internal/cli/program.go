@@ -44,6 +44,14 @@ func (p Program) Main() int {
 	return p.Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ())
 }
 
+// SurviveClosedPipes keeps the process running after the reader of its standard output or error has exited. Writes
+// then fail instead of killing it. Long-running commands call it, whereas those that only print should end with their
+// pipeline.
+//
+// It handles SIGPIPE, because child processes would inherit an ignored signal. The handler is never removed, so that
+// the final error message can't change the exit code.
+func SurviveClosedPipes() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
+
 // Run runs the program with the given arguments, streams and environment, and returns the exit code. stdout and stderr
 // must be safe for concurrent use, as files are.
 func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, environ []string) int {

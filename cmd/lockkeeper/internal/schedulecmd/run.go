@@ -57,6 +57,7 @@ func runCommand(a *cli.App) *cobra.Command {
   lockkeeper schedule run --crontab /etc/lockkeeper/reports.crontab --crontab-users
   lockkeeper schedule run -f nightly.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
 		RunE: func(c *cobra.Command, _ []string) error {
+			cli.SurviveClosedPipes()
 			if o.finish < 0 {
 				return cli.Usagef("--finish %s: must not be negative", o.finish)
 			}
