@@ -37,6 +37,12 @@ var (
 	errUnconfirmed = fmt.Errorf("%w: WAIT reports fewer replicas than INFO", ErrCantWait)
 )
 
+// IsReplicaLate reports whether err means that the primary has the write, and only a replica lacks it. Unlike other
+// errors that match ErrNotReplicated, it doesn't indicate a failover.
+func IsReplicaLate(err error) bool {
+	return errors.Is(err, ErrNotReplicated) && !errors.Is(err, errReplaced)
+}
+
 // A WaitConn is a connection that can send WAIT after a script.
 type WaitConn interface {
 	EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (reply any, have int, err error)
@@ -143,11 +149,10 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 	}
 
 	confirmed := primary.Live() - len(primary.Lacking())
-	isReplicaLate := errors.Is(err, ErrNotReplicated) && !errors.Is(err, errReplaced)
 	switch {
 	case errors.Is(err, ErrCantWait):
 		r.keepPlan(keys[0], waitPlan{waitErr: err, createdAt: time.Now()})
-	case isReplicaLate && primary.Live() >= plan.replicas: // a new plan would be no better
+	case IsReplicaLate(err) && primary.Live() >= plan.replicas: // a new plan would be no better
 	case err != nil, confirmed > plan.replicas, primary.Live() < plan.replicas:
 		r.forgetPlan(keys[0])
 	case confirmed < plan.replicas && !need.OnlyPrimary:

@@ -32,7 +32,7 @@ func (r *Retrier) Do(ctx context.Context, read func() error) error {
 		switch {
 		case err != nil && (ctx.Err() != nil || TimedOut(ctx)):
 			return err
-		case !IsTransient(err) || r.console.Server.isMisconfigured(err):
+		case !IsTransient(err) || r.console.Server.IsMisconfigured(err):
 			if r.outageErr != nil {
 				r.outageErr, r.recoveredAt = nil, time.Now()
 			}
@@ -67,8 +67,8 @@ func IsTransient(err error) bool {
 	return IsUnavailable(err)
 }
 
-// isMisconfigured reports whether an apparent outage is a configuration error that retrying won't fix.
-func (s *Server) isMisconfigured(err error) bool {
+// IsMisconfigured reports whether an apparent outage is a configuration error that retrying won't fix.
+func (s *Server) IsMisconfigured(err error) bool {
 	var reply *lockkeeper.ReplyError
 	var sentinelErr redis.Error
 	switch {

@@ -1,0 +1,143 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+)
+
+// This file implements --min-hold. The hold is written only after the command has exited, so that a host that crashes
+// during the command blocks the others for no longer than --ttl.
+
+// maxHoldRetry limits how long an outage can delay the exit.
+const maxHoldRetry = 30 * time.Second
+
+// minTicketTTL is the shortest duration that Lease.Pass accepts.
+const minTicketTTL = 10 * time.Millisecond
+
+// holdAfterExit leaves the lock to expire at end, after this process has exited. It returns an error if the lock was
+// already lost. It closes neither the lease nor the client, because that would release the lock.
+//
+// If the lock would otherwise expire before end, it retries during an outage, until ctx is canceled. code is the
+// command's exit code.
+func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, end time.Time, code int) error {
+	keyExpiry := lease.Deadline().Add(r.margin())
+	isAtRisk := keyExpiry.Before(end)
+	ctx, cancel := context.WithTimeout(ctx, min(time.Until(keyExpiry), maxHoldRetry))
+	defer cancel()
+
+	err := r.writeHold(context.WithoutCancel(ctx), lease, end)
+	if isLockGone(err) {
+		return err
+	}
+
+	if isAtRisk && !isTerminationCode(code) {
+		err = r.retryHold(ctx, lease, end, err) // a later loss is only a warning: the command finished under the lock
+	}
+
+	if replication.IsReplicaLate(err) { // the primary has the hold
+		isAtRisk = false
+	}
+
+	if err == nil && r.isSharer() {
+		err = passToTicket(context.WithoutCancel(ctx), lease, end)
+		isAtRisk = true // Pass releases the lock if it fails
+	}
+
+	if err != nil {
+		r.PlainLog(r.quiet && !isAtRisk).Warn("the lock may expire before --min-hold ends",
+			"redis", r.server.Address, "error", cli.NetworkError(err))
+	}
+
+	return nil
+}
+
+// writeHold makes one attempt to keep the lock until end. If it fails, the lock keeps its TTL.
+func (r *lockedRun) writeHold(ctx context.Context, lease *lockkeeper.Lease, end time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+
+	if r.isSharer() { // passToTicket can't be retried, so it waits until this has succeeded
+		return lease.Extend(ctx, max(r.ttl, time.Until(end)))
+	}
+
+	request := lockproto.Expire{Key: r.locks.Prefix() + r.name, Owner: lease.Owner(), TTL: time.Until(end)}.Encode()
+	reply, err := r.locks.Replicas().Ensure(ctx, replication.Need{Urgent: true}, request.Script, request.Keys, request.Args)
+	if err == nil && reply == int64(0) {
+		return &lockkeeper.LostError{Name: r.name, Fence: lease.Fence(), Reason: script.NotOurs}
+	}
+
+	return err
+}
+
+// retryHold repeats writeHold for as long as its last result, err, indicates an outage. It returns the final result.
+func (r *lockedRun) retryHold(ctx context.Context, lease *lockkeeper.Lease, end time.Time, err error) error {
+	for r.isOutage(err) && r.awaitRetry(ctx) {
+		result := r.writeHold(ctx, lease, end)
+		if result != nil && ctx.Err() != nil {
+			return err // names the outage instead of the cancellation
+		}
+
+		err = result
+	}
+
+	return err
+}
+
+// awaitRetry pauses between two attempts. It returns false if ctx is canceled or a termination signal arrives.
+func (r *lockedRun) awaitRetry(ctx context.Context) bool {
+	pause := time.After(cli.PollInterval)
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case sig := <-r.signals:
+			if slices.Contains(terminationSignals, sig) {
+				return false
+			}
+		case <-pause:
+			return true
+		}
+	}
+}
+
+// isOutage reports whether writeHold has failed for a reason that may resolve without intervention.
+func (r *lockedRun) isOutage(err error) bool {
+	if err == nil || errors.Is(err, lockkeeper.ErrLost) || replication.IsReplicaLate(err) || r.server.IsMisconfigured(err) {
+		return false
+	}
+
+	var reply *lockkeeper.ReplyError
+	return !errors.As(err, &reply) || reply.Transient()
+}
+
+// passToTicket sets the exact expiry of a slot or read lock, which has no Redis key of its own. It transfers the lease
+// to a ticket that is never adopted.
+func passToTicket(ctx context.Context, lease *lockkeeper.Lease, end time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+
+	_, err := lease.Pass(ctx, max(minTicketTTL, time.Until(end).Truncate(time.Millisecond)))
+	return err
+}
+
+// isLockGone reports whether err says that the lock's Redis key is missing or has another owner.
+func isLockGone(err error) bool {
+	var loss *lockkeeper.LostError
+	return errors.As(err, &loss) && loss.Reason == script.NotOurs
+}
+
+// isTerminationCode reports whether an exit code means that a termination signal killed the command. In a terminal,
+// Ctrl-C reaches only the command.
+func isTerminationCode(code int) bool {
+	return slices.Contains(terminationSignals, os.Signal(syscall.Signal(code-128)))
+}
