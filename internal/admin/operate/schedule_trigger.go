@@ -97,6 +97,7 @@ func warnOfSecondRun(status *monitor.Schedule, job string) string {
 }
 
 // CancelTrigger withdraws a trigger whose run has not started. If c.Trigger is zero, it cancels whichever is waiting.
+// Otherwise, it also succeeds if that trigger was already canceled, as after a double click or a client's retry.
 func (s *Schedule) CancelTrigger(ctx context.Context, job string, c schedule.Cancellation) (string, error) {
 	status, err := s.Inspect(ctx)
 	if err != nil {
@@ -104,21 +105,19 @@ func (s *Schedule) CancelTrigger(ctx context.Context, job string, c schedule.Can
 	}
 
 	j := findJob(status, job)
-	switch {
-	case j == nil, j.Request == nil && j.Current() == nil:
-		return "", refuse("%s has no waiting trigger, so nothing was canceled", job)
-	case j.Request == nil:
-		return "", refuse("%s has no waiting trigger, so nothing was canceled; to stop its current run: %s",
-			job, s.Command("stop", job))
-	case !c.Trigger.IsZero() && !c.Trigger.Equal(j.Request.At):
-		return "", refuse("%s was triggered again %s, so nothing was canceled", job, triggeredBy(status, j.Request))
+	if j != nil && j.Request != nil && c.Trigger.IsZero() {
+		c.Trigger = j.Request.At
 	}
 
-	c.Trigger = j.Request.At
+	if j == nil || c.Trigger.IsZero() {
+		return "", s.refuseCancellation(status, job, c.Trigger)
+	}
+
+	// Redis recognizes a repeated request. Sending it again also waits for replicas that didn't confirm the first one.
 	err = sendConfirmed(ctx, s.Locks, schedule.LockName(status.Schedule, job), func() error {
 		err := s.Scheduler.CancelTrigger(ctx, job, c)
 		if errors.Is(err, schedule.ErrNoRun) {
-			return refuse("%s has just started or was triggered again, so nothing was canceled; see %s", job, s.Command("ls"))
+			return s.refuseCancellation(status, job, c.Trigger)
 		}
 
 		return s.explain(err)
@@ -127,7 +126,27 @@ func (s *Schedule) CancelTrigger(ctx context.Context, job string, c schedule.Can
 		return "", err
 	}
 
+	if j.Request == nil || !c.Trigger.Equal(j.Request.At) {
+		return "that run of " + job + " was already canceled" + s.mentionTrigger(status, job), nil
+	}
+
 	return fmt.Sprintf("canceled the run of %s that was triggered %s", job, triggeredBy(status, j.Request)), nil
+}
+
+// refuseCancellation explains why a trigger could not be canceled. status was read before the attempt.
+func (s *Schedule) refuseCancellation(status *monitor.Schedule, job string, trigger time.Time) error {
+	j := findJob(status, job)
+	switch {
+	case j == nil, j.Request == nil && j.Current() == nil:
+		return refuse("%s has no waiting trigger, so nothing was canceled", job)
+	case j.Request == nil:
+		return refuse("%s has no waiting trigger, so nothing was canceled; to stop its current run: %s",
+			job, s.Command("stop", job))
+	case !trigger.Equal(j.Request.At):
+		return refuse("%s was triggered again %s, so nothing was canceled", job, triggeredBy(status, j.Request))
+	}
+
+	return refuse("%s has just started or was triggered again, so nothing was canceled; see %s", job, s.Command("ls"))
 }
 
 // mentionTrigger returns an extra line for a message if the job has a waiting trigger, and otherwise "".

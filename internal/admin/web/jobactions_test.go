@@ -31,6 +31,24 @@ func TestCancelButtonCancelsOnlyTheTriggerShown(t *testing.T) {
 	s.open("/api/v1/actions").requireText(`"ann","action":"schedule trigger --cancel","target":"nightly/db/backup","ok":true`)
 }
 
+func TestRepeatedCancelReportsTheCancellation(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	s.addJob("report", "cron 30 2 * * * UTC")
+	observer, err := schedule.NewObserver(s.locks, "nightly", "report")
+	require.NoError(t, err)
+	_, err = observer.Trigger(t.Context(), "report", schedule.Request{By: "bob"})
+	require.NoError(t, err)
+	page := s.open("/schedules/nightly/-?job=report")
+	page.press("Cancel trigger", 1).requireText("canceled the run of report")
+
+	page.press("Cancel trigger", 1).requireText("that run of report was already canceled")
+
+	_, err = observer.Trigger(t.Context(), "report", schedule.Request{By: "eve"})
+	require.NoError(t, err)
+	page.press("Cancel trigger", 1).requireText("was already canceled", "by eve, and that run will still start")
+}
+
 func TestCancelRejectsInvalidTriggerTime(t *testing.T) {
 	t.Parallel()
 	to, err := url.Parse(baseURL + "/api/v1/schedules/nightly/jobs/report/cancel-trigger")
