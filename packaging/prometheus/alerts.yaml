@@ -1,5 +1,6 @@
 # Alerts for the metrics of `lockkeeper serve` and of processes with --metrics.
 # docs/operations/monitoring.md explains how to use them. Each runbook_url links to the manual.
+# Staging and production may use the same names, so a join on a name must also compare the target's labels.
 groups:
   - name: lockkeeper
     rules:
@@ -41,7 +42,7 @@ groups:
           description: "Start one: lockkeeper schedule run -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/guides/schedule.md#start-on-two-machines
       - alert: LockkeeperJobNotSucceeding
-        expr: lockkeeper_schedule_job_ok == 0 and on (schedule) lockkeeper_schedule_processes > 0
+        expr: lockkeeper_schedule_job_ok == 0 and ignoring (name) lockkeeper_schedule_processes > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -61,7 +62,7 @@ groups:
         expr: |
           lockkeeper_flush_oldest_change_seconds > 60
           unless lockkeeper_flush_oldest_change_seconds <= lockkeeper_flush_lag_limit_seconds
-          unless on (name) lockkeeper_flush_paused == 1
+          unless lockkeeper_flush_paused == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -116,7 +117,7 @@ groups:
       # Covers any other cause of a failing flush health check. It waits longer than the alerts that it defers to.
       - alert: LockkeeperFlushCheckFails
         expr: |
-          lockkeeper_flush_ok == 0 unless on (job, instance, name)
+          lockkeeper_flush_ok == 0 unless ignoring (alertname, alertstate, severity)
           ALERTS{alertstate="firing", alertname=~"Lockkeeper(ChangesWait|RedisEmptied|Restored|ScanFailing|KeysParked|FlushStopped)"}
         for: 2m
         labels: {severity: warning}
@@ -125,10 +126,15 @@ groups:
           description: "Find the cause: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-a-job-halts
       # When Redis loses a job's keys, its alerts resolve and its health check returns 404. These two then fire for a day.
+      # Each looks at the whole scrape job, in case serve has been replaced too, and then at each target.
       - alert: LockkeeperFlushVanished
         expr: |
           (max by (job, name) (max_over_time(lockkeeper_flush_ok[1d])) unless on (job, name) lockkeeper_flush_ok)
           and on (job) min by (job) (lockkeeper_readable{part="flushes"}) == 1
+          or on (job, name) (
+            (max_over_time(lockkeeper_flush_ok[1d]) unless lockkeeper_flush_ok)
+            and ignoring (name, part) lockkeeper_readable{part="flushes"} == 1
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -139,6 +145,10 @@ groups:
         expr: |
           (max by (job, schedule) (max_over_time(lockkeeper_schedule_processes[1d])) unless on (job, schedule) lockkeeper_schedule_processes)
           and on (job) min by (job) (lockkeeper_readable{part="schedules"}) == 1
+          or on (job, schedule) (
+            (max_over_time(lockkeeper_schedule_processes[1d]) unless lockkeeper_schedule_processes)
+            and ignoring (schedule, part) lockkeeper_readable{part="schedules"} == 1
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -146,7 +156,7 @@ groups:
           description: "Unless you have removed the schedule, start a scheduler: lockkeeper schedule run -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#what-happens-when
       - alert: LockkeeperNoStandby
-        expr: lockkeeper_flush_ready_standbys == 0 and on (name) lockkeeper_flush_active == 1
+        expr: lockkeeper_flush_ready_standbys == 0 and lockkeeper_flush_active == 1
         for: 10m
         labels: {severity: info}
         annotations:

@@ -186,3 +186,57 @@ tests:
         eval_time: 9m
         exp_samples:
           - {labels: '{alertname="LockkeeperChangesWait",name="stuck"}', value: 1}
+  # In the tests below, staging and production use the same names. For the matching rules, see
+  # https://prometheus.io/docs/prometheus/latest/querying/operators/#vector-matching
+  - name: staging is paused, and production lags
+    interval: 1m
+    input_series:
+      - {series: lockkeeper_redis_up, values: 1x20}
+      - {series: 'lockkeeper_flush_oldest_change_seconds{env="production",name="views"}', values: 600x20}
+      - {series: 'lockkeeper_flush_paused{env="production",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_oldest_change_seconds{env="staging",name="views"}', values: 600x20}
+      - {series: 'lockkeeper_flush_paused{env="staging",name="views"}', values: 1x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, env) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperChangesWait",env="production"}', value: 1}
+  - name: staging is stopped, and production runs
+    interval: 1m
+    input_series:
+      - {series: lockkeeper_redis_up, values: 1x20}
+      - {series: 'lockkeeper_schedule_processes{env="production",schedule="nightly"}', values: 2x20}
+      - {series: 'lockkeeper_schedule_job_ok{env="production",schedule="nightly",name="report"}', values: 0x20}
+      - {series: 'lockkeeper_flush_active{env="production",name="views"}', values: 1x20}
+      - {series: 'lockkeeper_flush_ready_standbys{env="production",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_ok{env="production",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_schedule_processes{env="staging",schedule="nightly"}', values: 0x20}
+      - {series: 'lockkeeper_schedule_job_ok{env="staging",schedule="nightly",name="report"}', values: 0x20}
+      - {series: 'lockkeeper_flush_active{env="staging",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_ready_standbys{env="staging",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_ok{env="staging",name="views"}', values: 0x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, env) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperJobNotSucceeding",env="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperNoStandby",env="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperFlushCheckFails",env="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperScheduleStopped",env="staging"}', value: 1}
+          - {labels: '{alertname="LockkeeperFlushStopped",env="staging"}', value: 1}
+  - name: production loses its keys, and staging is in the same scrape job
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="production"}', values: 1x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="production",part="flushes"}', values: 1x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="production",part="schedules"}', values: 1x20}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="production",name="views"}', values: 1 1 stale}
+      - {series: 'lockkeeper_schedule_processes{job="ops",instance="production",schedule="nightly"}', values: 1 1 stale}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="staging",name="views"}', values: 1x20}
+      - {series: 'lockkeeper_schedule_processes{job="ops",instance="staging",schedule="nightly"}', values: 1x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperFlushVanished",instance="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperScheduleVanished",instance="production"}', value: 1}
