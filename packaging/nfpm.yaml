@@ -21,6 +21,7 @@ contents:
   - {src: packaging/systemd/*, dst: /usr/lib/systemd/system/}
   - {src: flush/lua/mark.lua, dst: /usr/share/lockkeeper/}
   - {src: packaging/schemas/*, dst: /usr/share/lockkeeper/schemas/}
+  - {src: packaging/prometheus/*, dst: /usr/share/lockkeeper/prometheus/}
   - {src: completions/lockkeeper.bash, dst: /usr/share/bash-completion/completions/lockkeeper}
   - {src: completions/lockkeeper.fish, dst: /usr/share/fish/vendor_completions.d/}
   - {src: completions/_lockkeeper, dst: /usr/share/zsh/vendor-completions/, packager: deb}
@@ -30,6 +31,7 @@ contents:
   - {src: CONTRIBUTING.md, dst: /usr/share/doc/lockkeeper/}
   - {src: SECURITY.md, dst: /usr/share/doc/lockkeeper/}
   - {src: docs, dst: /usr/share/doc/lockkeeper/docs} # with a slash at the end, nfpm would put all pages into one folder
+  - {src: packaging/prometheus/*, dst: /usr/share/doc/lockkeeper/packaging/prometheus/} # for the manual's links
   - {src: packaging/copyright, dst: /usr/share/doc/lockkeeper/, packager: deb}
   - {src: THIRD-PARTY-LICENSES, dst: /usr/share/doc/lockkeeper/, packager: deb}
   - {src: LICENSE, dst: /usr/share/licenses/lockkeeper/LICENSE, packager: rpm, type: license}

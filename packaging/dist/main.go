@@ -228,7 +228,11 @@ func (r *release) common(ctx context.Context, work string) (map[string][]byte, e
 	}
 
 	err = add(man, "man/man1")
-	for _, path := range []string{"docs", "packaging/systemd", "packaging/kubernetes", "packaging/schemas", "flush/lua/mark.lua", "LICENSE", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"} {
+	for _, path := range []string{
+		"docs", "packaging/systemd", "packaging/kubernetes", "packaging/schemas", "flush/lua/mark.lua",
+		"packaging/prometheus/alerts.yaml", "packaging/prometheus/dashboard.json",
+		"LICENSE", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md",
+	} {
 		err = errors.Join(err, add(path, path))
 	}
 

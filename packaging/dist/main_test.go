@@ -79,7 +79,7 @@ func TestReleaseIsReproducibleAndComplete(t *testing.T) {
 		"/docs/reference/benchmarks-locks.svg", "/docs/reference/benchmarks-flush.svg", "/lockkeeper",
 		"/man/man1/lockkeeper.1", "/completions/lockkeeper.bash", "/completions/_lockkeeper",
 		"/flush/lua/mark.lua", "/packaging/schemas/flush.schema.json", "/packaging/schemas/schedule.schema.json",
-		"/" + notices,
+		"/packaging/prometheus/alerts.yaml", "/packaging/prometheus/dashboard.json", "/" + notices,
 	} {
 		assert.Contains(t, all+"\n", want+"\n")
 	}

@@ -101,6 +101,8 @@ func checkDeb(t *testing.T, deb string) {
 	checkUnits(t, root)
 	for _, path := range []string{
 		"share/lockkeeper/mark.lua", "share/lockkeeper/schemas/flush.schema.json",
+		"share/lockkeeper/prometheus/alerts.yaml", "share/doc/lockkeeper/packaging/prometheus/alerts.yaml",
+		"share/doc/lockkeeper/packaging/prometheus/dashboard.json",
 		"share/doc/lockkeeper/copyright", "share/doc/lockkeeper/docs/guides/flush.md",
 		"share/doc/lockkeeper/docs/operations/flush.md",
 		"share/doc/lockkeeper/docs/reference/benchmarks-locks.svg",
@@ -196,7 +198,8 @@ func checkRPM(t *testing.T, rpm string) {
 		"/usr/share/lockkeeper/schemas/schedule.schema.json", "/usr/share/bash-completion/completions/lockkeeper",
 		"/usr/share/zsh/site-functions/_lockkeeper", "/usr/share/licenses/lockkeeper/LICENSE",
 		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/CHANGELOG.md",
-		"/usr/share/doc/lockkeeper/docs/guides/flush.md",
+		"/usr/share/doc/lockkeeper/docs/guides/flush.md", "/usr/share/lockkeeper/prometheus/alerts.yaml",
+		"/usr/share/doc/lockkeeper/packaging/prometheus/alerts.yaml",
 	} {
 		assert.Contains(t, files, want+"\n")
 	}
