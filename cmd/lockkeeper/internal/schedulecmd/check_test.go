@@ -25,7 +25,7 @@ func TestCheckPointsOutSuspectCommands(t *testing.T) {
 		{name: "nested run in a shell", settings: `semaphore: db, shell: "cd / && /bin/lockkeeper --redis $R run 'db' -- date"`, want: "remove the nested"},
 		{name: "nested run with --shell", settings: `semaphore: db, shell: "lockkeeper run --shell 'date; date' db"`, want: "remove the nested"},
 		{name: "twice nested run", settings: "semaphore: db, shell: lockkeeper run a -- lockkeeper run db -- date", want: "remove the nested"},
-		{name: "nested run on another lock", settings: "semaphore: db, shell: lockkeeper run db2 -- echo db; echo db"},
+		{name: "nested run on another lock", settings: "semaphore: db, shell: set -e; lockkeeper run db2 -- echo db; echo db"},
 		{name: "operators within arguments", settings: `run: [echo, "a > b", "a|b", ">=3", ";"]`},
 		{name: "shell command", settings: `shell: "> /tmp/log"`},
 	} {
