@@ -82,6 +82,7 @@ func (m *Mapping) findings(r *route.Route, earlier columnWriters) []flushstate.F
 
 	if r.WhyNoRecheck != "" {
 		findings = append(findings, flushstate.Finding{
+			Code:      flushstate.CodeRecheck,
 			IsWarning: true,
 			Problem:   "recheck has no effect, because " + r.WhyNoRecheck,
 		})

@@ -18,6 +18,11 @@ type Finding struct {
 	// for a search that gave up or a check that was skipped. Later releases may add kinds.
 	Kind string `json:"kind"`
 
+	// Code names the mistake, such as "expiry", and is stable across releases. With Mapping and Column, it identifies
+	// each warning of [Engine.Diagnose]. A note may have none.
+	Code   string `json:"code,omitempty"`
+	Column string `json:"column,omitempty"` // empty unless the finding is about one column
+
 	// IsWarning means that there is evidence of a mistake. Any other finding is a note, which a correct job can have too.
 	IsWarning bool `json:"warning"`
 

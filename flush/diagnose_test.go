@@ -2,12 +2,14 @@ package flush_test
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -30,7 +32,52 @@ func diagnoseJob(env *flushtest.Env) []flush.Finding {
 	env.T.Helper()
 	findings, err := env.NewEngine(env.Conn, nil).Diagnose(env.T.Context())
 	require.NoError(env.T, err)
+	for _, finding := range findings {
+		assert.False(env.T, finding.IsWarning && finding.Code == "", "a warning needs a code", finding)
+	}
 	return findings
+}
+
+// listWarnings returns the code of each warning, as in "expiry:post.views, pause:post".
+func listWarnings(findings []flush.Finding) string {
+	var codes []string
+	for _, f := range findings {
+		if f.IsWarning {
+			codes = append(codes, flushstate.FormatCode(f.Code, f.Mapping, f.Column))
+		}
+	}
+	return strings.Join(codes, ", ")
+}
+
+// sendForEachID sends commands for the IDs from 1 to 20, which replace each #.
+func sendForEachID(env *flushtest.Env, commands string) {
+	env.T.Helper()
+	for id := 1; id <= 20; id++ {
+		sendCommands(env, strings.ReplaceAll(commands, "#", strconv.Itoa(id)))
+	}
+}
+
+// createArticles creates a table whose rows 1 to 20 have 1,000 views and 500 likes.
+func createArticles(env *flushtest.Env) {
+	env.T.Helper()
+	env.Exec("CREATE TABLE article (id bigint PRIMARY KEY, views bigint, likes bigint)")
+	for id := 1; id <= 20; id++ {
+		env.Exec(fmt.Sprintf("INSERT INTO article VALUES (%d, 1000, 500)", id))
+	}
+}
+
+// copyToArticles returns a mapping that copies the hashes a:{id} to the table of createArticles.
+func copyToArticles(columns ...string) flush.Mapping {
+	return flush.Mapping{Keys: "a:{id}", Follow: true, Table: "article", Write: flush.Update,
+		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns(columns...)}
+}
+
+// addToArticles returns a mapping that consumes counters, and adds them to a column of the table of createArticles.
+func addToArticles(keys, column string) flush.Mapping {
+	m := flushtest.ViewIncrements(keys)
+	m.Table = "article"
+	m.Columns = []flush.Column{{Name: column, Type: flush.Int64, Merge: flush.Add}}
+	return m
 }
 
 // sendCommands sends Redis commands that are separated by semicolons.
@@ -161,6 +208,34 @@ func TestDiagnoseReportsEachMistakeOnce(t *testing.T) {
 		assert.Contains(t, findings[1].Consequence, "scans the whole table")
 		assert.Contains(t, findings[2].Problem, "running totals")
 	}, overwriting, adding)
+}
+
+func TestDiagnoseWarnsOfEachColumn(t *testing.T) {
+	t.Parallel()
+	both := copyToArticles("views int64", "likes int64")
+	renamed := copyToArticles()
+	renamed.Columns = []flush.Column{{Name: "views", Field: "view_count", Type: flush.Int64, Merge: flush.Max}}
+	for _, tt := range []struct {
+		name    string
+		mapping flush.Mapping
+		pending string
+		want    string
+	}{
+		{name: "expiry", mapping: both, pending: "HSET a:# views 1001 likes 501; EXPIRE a:# 3600",
+			want: "expiry:article.views, expiry:article.likes"},
+		{name: "lowering", mapping: both, pending: "HSET a:# views 1 likes 1",
+			want: "lowering:article.views, lowering:article.likes"},
+		{name: "bad values", mapping: both, pending: "HSET a:# views 1001 likes many", want: "parked:article.likes"},
+		{name: "respelled field", mapping: renamed, pending: "HSET a:# viewCount 1001", want: "field_name:article.views"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
+			createArticles(env)
+			sendForEachID(env, tt.pending)
+
+			assert.Equal(t, listWarnings(diagnoseJob(env)), tt.want)
+		})
+	}
 }
 
 func TestDiagnoseAcceptsUnixTimes(t *testing.T) {

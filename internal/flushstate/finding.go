@@ -6,7 +6,9 @@ import "strings"
 type Finding struct {
 	Mapping     string // "" for the whole job
 	Kind        string
-	IsWarning   bool // there is evidence of a mistake; whatever a correct setup can also show is only a note
+	Code        string // names the mistake; every warning has one
+	Column      string // "" unless the finding is about one column
+	IsWarning   bool   // there is evidence of a mistake; whatever a correct setup can also show is only a note
 	Problem     string
 	Consequence string // "" if Problem implies it
 	Remedy      string

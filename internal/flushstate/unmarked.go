@@ -11,5 +11,11 @@ const UnmarkedAdvice = unmarkedProblem + ", so " + unmarkedConsequence + ": " + 
 
 // UnmarkedFinding returns UnmarkedAdvice as a Finding.
 func UnmarkedFinding() Finding {
-	return Finding{IsWarning: true, Problem: unmarkedProblem, Consequence: unmarkedConsequence, Remedy: unmarkedRemedy}
+	return Finding{
+		Code:        CodeUnmarked,
+		IsWarning:   true,
+		Problem:     unmarkedProblem,
+		Consequence: unmarkedConsequence,
+		Remedy:      unmarkedRemedy,
+	}
 }

@@ -66,6 +66,7 @@ func describeRival(routes route.Routes, rival string, registered registration, s
 		finding := flushstate.Finding{
 			Mapping:     r.Name,
 			Kind:        flushstate.KindOtherPrefix,
+			Code:        flushstate.CodeOtherPrefix,
 			IsWarning:   true,
 			Problem:     fmt.Sprintf("%s consumes the keys %q", rival, theirs.Keys),
 			Consequence: "each job gets only some of the changes",

@@ -85,6 +85,7 @@ func (d *Diagnosis) CheckPauses(ctx context.Context) {
 			continue
 		}
 		d.add(r, flushstate.KindPause, flushstate.Finding{
+			Code:      flushstate.CodePause,
 			IsWarning: true,
 			Problem:   "a worker would pause this mapping: " + pause.Reason,
 			Remedy:    "if the change is intended, resume the mapping once it is paused",
@@ -105,6 +106,12 @@ func (d *Diagnosis) add(r *route.Route, kind string, finding flushstate.Finding)
 func (d *Diagnosis) hasWarned(r *route.Route, kind string) bool {
 	return slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
 		return f.IsWarning && f.Mapping == r.Name && f.Kind == kind
+	})
+}
+
+func (d *Diagnosis) hasWarnedOf(r *route.Route, code, column string) bool {
+	return slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
+		return f.IsWarning && f.Mapping == r.Name && f.Code == code && f.Column == column
 	})
 }
 

@@ -57,6 +57,8 @@ func (d *Diagnosis) checkSpelling(ctx context.Context, r *route.Route, keys []st
 			continue
 		}
 		d.add(r, flushstate.KindData, flushstate.Finding{
+			Code:        flushstate.CodeFieldName,
+			Column:      columnReading(r, field),
 			IsWarning:   isRespelled, // what looks like a typo may be another word, as with likes and liked
 			Problem:     fmt.Sprintf("no sampled hash has the field %q, only %q", field, unmapped[i]),
 			Consequence: "its values aren't flushed",
@@ -64,4 +66,15 @@ func (d *Diagnosis) checkSpelling(ctx context.Context, r *route.Route, keys []st
 		})
 	}
 	return nil
+}
+
+// columnReading returns the name of the first column that reads a field.
+func columnReading(r *route.Route, field string) string {
+	for i := range r.Mapper.Width() {
+		column := r.Mapper.Column(i)
+		if column.Field == field {
+			return column.Name
+		}
+	}
+	return field // it holds the array that the mapping expands
 }

@@ -23,6 +23,7 @@ func (d *Diagnosis) explainNoKeys(ctx context.Context, r *route.Route) {
 
 	if similar, found := d.Survey.Similar[reader]; found {
 		d.add(r, flushstate.KindNoKeys, flushstate.Finding{
+			Code:      flushstate.CodeNoKeys,
 			IsWarning: !hasMatched && d.isMeantFor(ctx, reader, similar),
 			Problem:   similar.Describe(pattern.Text),
 			Remedy:    similar.Remedy(pattern.Text),

@@ -14,20 +14,16 @@ import (
 
 // checkLowering reports deltas that would overwrite running totals.
 func (d *Diagnosis) checkLowering(ctx context.Context, r *route.Route) {
-	totals := r.PossibleTotals()
-	if d.hasWarned(r, flushstate.KindSettings) { // the missing merge rule has been reported
-		totals = slices.DeleteFunc(totals, func(t route.PossibleTotal) bool { return t.ConsumesCounter })
+	totals := slices.DeleteFunc(r.PossibleTotals(), func(t route.PossibleTotal) bool {
+		return t.ConsumesCounter && d.hasWarnedOf(r, flushstate.CodeOverwrite, t.Column) // it's the same mistake
+	})
+	for _, finding := range d.FindLowering(ctx, r, totals) {
+		// Once the rows come from this mapping, lower values are just pending decreases, as of a stock level.
+		if d.Control.Mappings().SettingsHashes[r.Name] == r.RowsHash {
+			finding.IsWarning = false
+		}
+		d.add(r, flushstate.KindData, finding)
 	}
-	finding, found := d.FindLowering(ctx, r, totals)
-	if !found {
-		return
-	}
-
-	// Once the rows come from this mapping, lower values are just pending decreases, as of a stock level.
-	if d.Control.Mappings().SettingsHashes[r.Name] == r.RowsHash {
-		finding.IsWarning = false
-	}
-	d.add(r, flushstate.KindData, finding)
 }
 
 // checkAddedTotals reports running totals that "merge: add" would add to their rows. It covers only a mapping that has
@@ -57,6 +53,8 @@ func (d *Diagnosis) checkAddedTotals(ctx context.Context, r *route.Route, keys [
 			continue
 		}
 		d.add(r, flushstate.KindData, flushstate.Finding{
+			Code:      flushstate.CodeRunningTotals,
+			Column:    column.name,
 			IsWarning: column.isConvincing(),
 			Problem: fmt.Sprintf("the values for the column %q look like running totals in %d of %d compared rows (%s)",
 				column.name, column.reached, column.compared, column.example),

@@ -33,6 +33,7 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 	case 2*plan.NoRow > entries:
 		hasFoundRow := plan.Update+plan.Same > 0 || d.Control.HasFoundRow(r.Name, r.Hash)
 		finding = flushstate.Finding{
+			Code:        flushstate.CodeNoRow,
 			IsWarning:   plan.NoRow >= manyEntries && !hasFoundRow && !d.insertsInto(r.Table.Name),
 			Problem:     fmt.Sprintf("table %q has no row for %d of %d examined entries", r.Table.Name, plan.NoRow, entries),
 			Consequence: "they would be parked",
@@ -42,9 +43,12 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 			finding.Consequence = "they would be dropped"
 		}
 	case 2*plan.Park > entries:
+		column, reason := plan.MainParkCause()
 		finding = flushstate.Finding{
+			Code:      flushstate.CodeParked,
+			Column:    column,
 			IsWarning: plan.Park >= manyEntries && !r.NeedsMarks(), // the application may never mark these keys
-			Problem:   fmt.Sprintf("%d of %d examined entries would be parked: %s", plan.Park, entries, plan.ParkReason),
+			Problem:   fmt.Sprintf("%d of %d examined entries would be parked: %s", plan.Park, entries, reason),
 		}
 	case d.hasWarned(r, flushstate.KindData):
 		return // a misspelled field explains any ignored entries

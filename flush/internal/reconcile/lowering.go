@@ -14,30 +14,28 @@ import (
 // running total of 500, a flush destroys that total. The sign of this mistake is that a flush would decrease
 // most of a column's numbers.
 
-// FindLowering reports whether flushing a sample of a mapping's entries would decrease most values in one of the given
-// columns. If a read fails, it uses the entries compared so far.
-func (rc *Reconciler) FindLowering(
-	ctx context.Context, r *route.Route, totals []route.PossibleTotal,
-) (finding flushstate.Finding, found bool) {
+// FindLowering returns a finding for each of the given columns in which flushing a sample of a mapping's entries would
+// decrease most values. If a read fails, it uses the entries compared so far.
+func (rc *Reconciler) FindLowering(ctx context.Context, r *route.Route, totals []route.PossibleTotal) []flushstate.Finding {
 	if len(totals) == 0 || r.Create {
-		return finding, false
+		return nil
 	}
+
+	var findings []flushstate.Finding
 	for _, decreases := range rc.countDecreases(ctx, r, totals) {
 		if !decreases.IsMost() {
 			continue
 		}
-		finding = flushstate.Finding{
+		findings = append(findings, flushstate.Finding{
+			Code:   flushstate.CodeLowering,
+			Column: decreases.Column,
 			// Small decreases are normal for a stock level or a balance, but suggest that a count lacks older members.
 			IsWarning: decreases.IsSteep() || r.Mapper.Counted != "",
 			Problem:   decreases.String(),
 			Remedy:    adviseOnLowering(r),
-		}
-		found = true
-		if finding.IsWarning {
-			break
-		}
+		})
 	}
-	return finding, found
+	return findings
 }
 
 // countDecreases compares a sample of a mapping's entries with their stored rows.

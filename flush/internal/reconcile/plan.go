@@ -99,8 +99,7 @@ func (p *planner) countParking(park batch.Parking) {
 	if matchesNoMapping {
 		p.plan.Unmapped++
 	} else {
-		p.tables[park.Table].Park++
-		p.tables[park.Table].ParkReason = park.Reason
+		p.tables[park.Table].countParked(park.Column, park.Reason)
 	}
 	if len(p.plan.Parked) < p.opts.Changes {
 		p.plan.Parked = append(p.plan.Parked, park)

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -43,10 +44,42 @@ type TablePlan struct {
 	HasMore   bool  // PlanOptions.Keys left some entries unexamined
 	Problem   error // why the mapping can't write
 
-	SomeKeys   []string // the first Redis keys that the keyspace walk has found
-	ParkReason string   // why one of the entries in Park would be parked
+	SomeKeys []string // the first Redis keys that the keyspace walk has found
+
+	parkCauses map[string]parkCause // by the column at fault, or "" if there is none
 
 	isReadable bool // the table matches its mapping, and this user may read it
+}
+
+// A parkCause summarizes the entries that would be parked because of one column.
+type parkCause struct {
+	entries int
+	reason  string // of one entry
+}
+
+// clone returns a copy that counting further entries doesn't change.
+func (t TablePlan) clone() TablePlan {
+	t.parkCauses = maps.Clone(t.parkCauses)
+	return t
+}
+
+func (t *TablePlan) countParked(column, reason string) {
+	if t.parkCauses == nil {
+		t.parkCauses = make(map[string]parkCause)
+	}
+	t.Park++
+	t.parkCauses[column] = parkCause{entries: t.parkCauses[column].entries + 1, reason: reason}
+}
+
+// MainParkCause returns the column that causes the most entries to be parked, or "" if their cause isn't a column, and
+// the reason for one of them.
+func (t *TablePlan) MainParkCause() (column, reason string) {
+	for _, name := range slices.Sorted(maps.Keys(t.parkCauses)) {
+		if t.parkCauses[name].entries > t.parkCauses[column].entries {
+			column = name
+		}
+	}
+	return column, t.parkCauses[column].reason
 }
 
 // isBlocked reports whether the mapping has a problem that a migration does not solve. DDL is set only if the problem

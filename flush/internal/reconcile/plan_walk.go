@@ -94,7 +94,7 @@ func (p *planner) tryCountUnmatched(ctx context.Context, unmatched *route.Unmatc
 // snapshot returns a function that restores the plan to its current state. It can be called repeatedly.
 func (p *planner) snapshot() (restore func() error) {
 	plan := *p.plan
-	tables := slices.Clone(p.plan.Tables)
+	tables := lists.Map(p.plan.Tables, TablePlan.clone)
 	seen := maps.Clone(p.seen)
 	planned := maps.Clone(p.planned)
 	plannedBytes := p.plannedBytes
@@ -102,7 +102,7 @@ func (p *planner) snapshot() (restore func() error) {
 	return func() error {
 		*p.plan = plan
 		// Copy in place, because p.tables points into this slice.
-		copy(p.plan.Tables, tables)
+		copy(p.plan.Tables, lists.Map(tables, TablePlan.clone))
 		p.seen = maps.Clone(seen)
 		p.planned = maps.Clone(planned)
 		p.plannedBytes = plannedBytes

@@ -65,6 +65,7 @@ func (l *linter) readsWholeHashes() bool { return l.Kind() == Hash }
 func (l *linter) warnOfWildcard() {
 	if hint := l.Keys.WildcardHint(); hint != "" {
 		l.add(flushstate.Finding{
+			Code:      flushstate.CodeWildcard,
 			IsWarning: true,
 			Problem:   hint,
 		})
@@ -182,6 +183,8 @@ func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
 	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
 	if isReplacedImplicitly && l.mayReadCounter(c) {
 		l.add(flushstate.Finding{
+			Code:      flushstate.CodeOverwrite,
+			Column:    c.Name,
 			IsWarning: value.MayBeTotal(c.Name, c.Type) && !value.IsNamedLikeLatestValue(c.Name),
 			Problem: fmt.Sprintf("each consumed value overwrites the column %s, but a consumed counter restarts at 0",
 				c.Name),

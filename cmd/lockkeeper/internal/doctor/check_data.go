@@ -28,7 +28,7 @@ func checkEviction(f *Facts) []Finding {
 		return problem(Serious, "the server has evicted "+plural(evicted, "key", "keys")+" under an unrecognized eviction policy ("+e.Policy+")",
 			f.consequences(why, "an evicted change never reaches the database"), turnEvictionOff)
 	case e.Scope == flushstate.EvictsUnknown:
-		return problem(Warning, "the server may evict any key: it uses an unrecognized eviction policy ("+e.Policy+")",
+		return warning(codeUnknownEviction, "the server may evict any key: it uses an unrecognized eviction policy ("+e.Policy+")",
 			f.consequences(why, "an evicted change never reaches the database"), turnEvictionOff)
 	case !e.Limited:
 		return problem(Note, "locks could be evicted if maxmemory were set (maxmemory-policy "+e.Policy+")", why, "", command)
@@ -42,7 +42,7 @@ func checkEviction(f *Facts) []Finding {
 		level, what = Serious, what+", and has evicted "+plural(evicted, "key", "keys")
 	}
 
-	return problem(level, what, "every lock has a TTL, and "+why, "disable eviction; a cache that relies on it needs its own server", command)
+	return withCode(codeEviction, problem(level, what, "every lock has a TTL, and "+why, "disable eviction; a cache that relies on it needs its own server", command))
 }
 
 func checkMemory(f *Facts) []Finding {
@@ -55,7 +55,7 @@ func checkMemory(f *Facts) []Finding {
 	case !known || !hasLimit:
 		return nil
 	case limit == 0 && hostMemory > 0 && used > hostMemory/10*8:
-		return problem(Warning, fmt.Sprintf("Redis is using %s of the %s of memory on its host, and maxmemory is not set", formatBytes(used), formatBytes(hostMemory)),
+		return warning(codeHostMemory, fmt.Sprintf("Redis is using %s of the %s of memory on its host, and maxmemory is not set", formatBytes(used), formatBytes(hostMemory)),
 			"if the host runs out of memory, the operating system kills Redis and all locks are lost", "free memory, or set a limit", fmt.Sprint("CONFIG SET maxmemory ", hostMemory/10*9))
 	case limit == 0:
 		return pass("%s in use, no limit set", formatBytes(used))
@@ -68,8 +68,8 @@ func checkMemory(f *Facts) []Finding {
 		level = Serious
 	}
 
-	return problem(level, fmt.Sprintf("Redis is using %s of its %s memory limit", formatBytes(used), formatBytes(limit)), f.consequences(why, "keys can't be marked as dirty either"),
-		"free memory, or raise the limit", fmt.Sprint("CONFIG SET maxmemory ", limit*2))
+	return withCode(codeMemory, problem(level, fmt.Sprintf("Redis is using %s of its %s memory limit", formatBytes(used), formatBytes(limit)), f.consequences(why, "keys can't be marked as dirty either"),
+		"free memory, or raise the limit", fmt.Sprint("CONFIG SET maxmemory ", limit*2)))
 }
 
 // checkWrites reports a failed disk write, after which Redis may reject all writes.
@@ -83,7 +83,7 @@ func checkWrites(f *Facts) []Finding {
 	case f.Info["rdb_last_bgsave_status"] != "err":
 		return pass("Redis reports no disk write errors")
 	case f.Config["stop-writes-on-bgsave-error"] == "no" || f.snapshotsDisabled() || f.Trials.Lock.succeeded():
-		return problem(Warning, "the last snapshot failed", "a restart would lose all writes since the last successful snapshot", "check the Redis log; the most likely cause is a full disk")
+		return warning(codeSnapshotFailed, "the last snapshot failed", "a restart would lose all writes since the last successful snapshot", "check the Redis log; the most likely cause is a full disk")
 	}
 
 	return problem(Serious, "the last snapshot failed, and Redis is rejecting all writes (MISCONF)", why, "check the Redis log; the most likely cause is a full disk", "BGSAVE")
@@ -105,7 +105,7 @@ func checkPersistence(f *Facts) []Finding {
 	case f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "always":
 		return pass("Redis syncs each write to disk before it responds")
 	case f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "no":
-		return problem(Warning, "a host crash can lose up to 30 seconds of writes (appendfsync no)", lost, "", "CONFIG SET appendfsync everysec")
+		return warning(codeAppendFsync, "a host crash can lose up to 30 seconds of writes (appendfsync no)", lost, "", "CONFIG SET appendfsync everysec")
 	case f.Info["aof_enabled"] == "1":
 		return problem(Note, "a host crash can lose the last second or two of writes (appendfsync everysec)", lost,
 			"this is acceptable for most workloads; appendfsync always prevents it, but makes every write wait for the disk", "CONFIG SET appendfsync always")
@@ -115,10 +115,10 @@ func checkPersistence(f *Facts) []Finding {
 			level = Serious
 		}
 
-		return problem(level, "persistence is disabled, so a Redis restart loses everything", lost, "", "CONFIG SET appendonly yes")
+		return withCode(codeNoPersistence, problem(level, "persistence is disabled, so a Redis restart loses everything", lost, "", "CONFIG SET appendonly yes"))
 	}
 
-	return problem(Warning, "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old", lost, "", "CONFIG SET appendonly yes")
+	return warning(codePersistence, "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old", lost, "", "CONFIG SET appendonly yes")
 }
 
 func checkReplicas(f *Facts) []Finding {
@@ -145,7 +145,7 @@ func checkReplicas(f *Facts) []Finding {
 			what = fmt.Sprintf("replica %s has not responded for %d s", r.Address, r.Lag)
 		}
 
-		findings = append(findings, problem(Warning, what, "a failover to this replica can lose locks while their holders are still working", "check the replica's log")...)
+		findings = append(findings, warning(codeReplicaLag, what, "a failover to this replica can lose locks while their holders are still working", "check the replica's log")...)
 	}
 
 	if good, known := f.Info.number("min_slaves_good_slaves"); known {
@@ -168,7 +168,7 @@ func checkReplicas(f *Facts) []Finding {
 				"and for about 11 s after each planned Sentinel failover, long enough to lose leases with a 10 s TTL. Then " + fix
 		}
 
-		findings = append(findings, problem(Warning, "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
+		findings = append(findings, warning(codeMinReplicas, "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
 			"once a replica is promoted, both servers can grant the same lock for as long as the old primary has clients",
 			fix, "CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-max-lag 10")...)
 	}
@@ -194,12 +194,12 @@ func checkKeys(f *Facts) []Finding {
 
 	var findings []Finding
 	if k.WrongType.N > 0 {
-		findings = append(findings, problem(Warning, "another program uses Lockkeeper's keys: "+k.WrongType.String(),
+		findings = append(findings, warning(codeKeyConflict, "another program uses Lockkeeper's keys: "+k.WrongType.String(),
 			"the affected locks can't be acquired, or their wait queues don't work", "use a --prefix that no other program uses", "TYPE "+fmt.Sprintf("%q", k.WrongType.Names[0]))...)
 	}
 
 	if k.NoTTL.N > 0 {
-		findings = append(findings, problem(Warning, plural(int64(k.NoTTL.N), "lock has", "locks have")+" no TTL: "+k.NoTTL.String(),
+		findings = append(findings, warning(codeLockTTL, plural(int64(k.NoTTL.N), "lock has", "locks have")+" no TTL: "+k.NoTTL.String(),
 			"a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks", "look up the holder, and delete the key only if no process is using the lock",
 			"GET "+fmt.Sprintf("%q", k.NoTTL.Names[0]), "DEL "+fmt.Sprintf("%q", k.NoTTL.Names[0]))...)
 	}

@@ -43,13 +43,13 @@ func (f *Facts) missingFailoverPermissions() (findings []Finding) {
 	switch {
 	case f.Topology != cli.Sentinel:
 	case f.LacksWait || slices.Contains(f.Permissions.Missing, "+info"):
-		findings = problem(Warning, "user "+f.User+" lacks permission to wait for replicas", why, "grant access on every server", grant)
+		findings = warning(codeNoWait, "user "+f.User+" lacks permission to wait for replicas", why, "grant access on every server", grant)
 	case f.Trials.Lock.Warning != nil:
-		findings = problem(Warning, "a lock "+oneLine(f.Trials.Lock.Warning), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
+		findings = warning(codeNoWait, "a lock "+oneLine(f.Trials.Lock.Warning), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
 	}
 
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {
-		findings = append(findings, problem(Warning, "the Sentinel user lacks permission to list replicas", why,
+		findings = append(findings, warning(codeSentinelACL, "the Sentinel user lacks permission to list replicas", why,
 			"grant access on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
 	}
 

@@ -62,7 +62,7 @@ func checkFollow(f *Facts) []Finding {
 	case w.Sources == nil:
 		return nil
 	case w.Err == nil && w.State.Unheard != "":
-		return problem(Warning, "change capture would use "+w.State.Method+", which are not reporting expired hash fields",
+		return warning(codeFieldExpiry, "change capture would use "+w.State.Method+", which are not reporting expired hash fields",
 			"when a field expires, its column keeps the old value until the next scan", "add x to notify-keyspace-events", f.enableNotifications()...)
 	case w.Err == nil:
 		return []Finding{{Level: OK, What: "change capture would use " + w.State.Method, brief: "via " + w.State.Method}}
@@ -73,12 +73,12 @@ func checkFollow(f *Facts) []Finding {
 	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {
 	case script.Denied(w.Err.Error()):
-		return problem(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", acl.Grant(f.User, f.forServer(w.Required).Permissions()))
+		return warning(codeFollow, what, why, "grant the permissions for keyspace notifications or client tracking on every server", acl.Grant(f.User, f.forServer(w.Required).Permissions()))
 	case errors.Is(w.Err, flushstate.ErrNotificationsOff):
-		return problem(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
+		return warning(codeFollow, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
 	}
 
-	return problem(Warning, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
+	return warning(codeFollow, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
 }
 
 // enableNotifications returns the command that adds the missing notification classes, if the current ones are known.

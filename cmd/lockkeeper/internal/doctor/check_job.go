@@ -44,6 +44,10 @@ func checkMappings(f *Facts) (findings []Finding) {
 		}
 
 		finding := Finding{Level: warningIf(found.IsWarning), What: what, Why: found.Consequence, Fix: found.Remedy}
+		if found.IsWarning {
+			finding.Code = Code(flushstate.FormatCode(found.Code, found.Mapping, found.Column))
+		}
+
 		if found.Kind == flushstate.KindIncomplete && found.Remedy == "" {
 			finding.Fix = "to examine more of the job's data, preview its writes"
 			finding.Commands = []string{f.FlushOrigin.Command("plan")}
@@ -79,7 +83,8 @@ func checkScheduledJobs(s *Schedule) (findings []Finding) {
 			what = found.Job + ": " + what
 		}
 
-		findings = append(findings, problem(warningIf(found.IsWarning), what, found.Consequence, found.Remedy)...)
+		code := Code(flushstate.FormatCode(found.Code, found.Job, ""))
+		findings = append(findings, withCode(code, problem(warningIf(found.IsWarning), what, found.Consequence, found.Remedy))...)
 	}
 
 	return slices.Concat(findings, checkTimeouts(s.File), checkPings(s.File))

@@ -193,5 +193,5 @@ func checkLock(f *Facts) []Finding {
 		return problem(Serious, what, why, "resolve the error that the server reported; if it is a restriction of your managed service, Lockkeeper can't run there")
 	}
 
-	return problem(Warning, what, why+", unless the error was transient", "review the other findings, then run doctor again")
+	return warning(codeLock, what, why+", unless the error was transient", "review the other findings, then run doctor again")
 }

@@ -72,7 +72,7 @@ func checkRole(f *Facts) []Finding {
 func checkCluster(f *Facts) []Finding {
 	switch {
 	case f.IsSharded:
-		return problem(Warning, "a proxy shards keys across several servers",
+		return warning(codeProxy, "a proxy shards keys across several servers",
 			f.consequences("a lock can get a second holder if the proxy reassigns its key to another server", "a flush job rejects keys that lack the job's hash tag"),
 			"configure the proxy to shard by hash tag and keep failed servers in its pool")
 	case f.Info["cluster_enabled"] == "":
@@ -120,7 +120,7 @@ func checkPrefix(f *Facts) []Finding {
 		return nil
 	}
 
-	return problem(Warning, flushstate.AmbiguousPrefixCause, flushstate.AmbiguousPrefixRisk, flushstate.AmbiguousPrefixFix)
+	return warning(codePrefix, flushstate.AmbiguousPrefixCause, flushstate.AmbiguousPrefixRisk, flushstate.AmbiguousPrefixFix)
 }
 
 func checkPermissions(f *Facts) []Finding {
@@ -143,16 +143,26 @@ func checkPermissions(f *Facts) []Finding {
 // An impact groups missing permissions that have the same effect.
 type impact struct {
 	level       Level
+	code        Code   // of a warning
 	why         string // "" if locks don't work at all
 	permissions []string
 }
 
 // groupByImpact groups missing permissions by their effect, most severe first.
 func (f *Facts) groupByImpact(missing []string) (list []impact) {
-	for _, without := range []string{"", acl.NoMigration, acl.NoNotifications, acl.NoDeadWaiterCheck, acl.NoList} {
-		l := impact{level: Serious}
-		if without != "" {
-			l.level, l.why = Warning, "locks work, but "+without
+	for _, group := range []struct {
+		without string
+		code    Code
+	}{
+		{without: ""},
+		{without: acl.NoMigration, code: codeNoAsking},
+		{without: acl.NoNotifications, code: codeNoPubSub},
+		{without: acl.NoDeadWaiterCheck, code: codeNoWaiterCheck},
+		{without: acl.NoList, code: codeNoScan},
+	} {
+		l := impact{level: Serious, code: group.code}
+		if group.without != "" {
+			l.level, l.why = Warning, "locks work, but "+group.without
 		}
 
 		for _, right := range missing {
@@ -161,7 +171,7 @@ func (f *Facts) groupByImpact(missing []string) (list []impact) {
 				meaning = "" // flush workers require SCAN
 			}
 
-			if meaning == without {
+			if meaning == group.without {
 				l.permissions = append(l.permissions, right)
 			}
 		}
@@ -185,7 +195,7 @@ func (f *Facts) missingPermissions() []Finding {
 			}
 		}
 
-		findings = append(findings, problem(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.permissions, " ")), l.why, "", acl.Grant(f.User, l.permissions))...)
+		findings = append(findings, withCode(l.code, problem(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.permissions, " ")), l.why, "", acl.Grant(f.User, l.permissions)))...)
 	}
 
 	if len(findings) > 0 {
@@ -208,7 +218,7 @@ func (f *Facts) missingCommands() []Finding {
 		}
 
 		names := strings.ToUpper(strings.ReplaceAll(strings.Join(l.permissions, ", "), "+", ""))
-		findings = append(findings, problem(l.level, "this server does not provide "+names+" (disabled, renamed, or not allowed in scripts)", l.why, "")...)
+		findings = append(findings, withCode(l.code, problem(l.level, "this server does not provide "+names+" (disabled, renamed, or not allowed in scripts)", l.why, ""))...)
 	}
 
 	if len(findings) > 0 {
@@ -246,11 +256,11 @@ func checkPassword(f *Facts) []Finding {
 			level = Serious
 		}
 
-		return problem(level, "Redis accepts connections from other hosts without a password", why, "set a password on the server and in all clients", "CONFIG SET requirepass PASSWORD")
+		return withCode(codePassword, problem(level, "Redis accepts connections from other hosts without a password", why, "set a password on the server and in all clients", "CONFIG SET requirepass PASSWORD"))
 	case f.Config["protected-mode"] == "":
 		return nil
 	case f.Config["protected-mode"] == "no" && !isLocal:
-		return problem(Warning, "Redis has no password and allows connections from other hosts (protected-mode no)", why,
+		return warning(codePassword, "Redis has no password and allows connections from other hosts (protected-mode no)", why,
 			"restrict Redis to local connections, or set a password", "CONFIG SET protected-mode yes")
 	}
 

@@ -34,7 +34,7 @@ func checkTake(f *Facts) []Finding {
 	}
 
 	if f.Info == nil {
-		return problem(Warning, "without INFO, a worker can't check the eviction policy or detect replicas",
+		return warning(codeNoInfo, "without INFO, a worker can't check the eviction policy or detect replicas",
 			"Redis could evict staged entries, and a failover can restore entries that were already written", "allow INFO")
 	}
 
@@ -52,7 +52,7 @@ func (f *Facts) takeEviction() []Finding {
 		return problem(Note, "the server does not report whether it can evict staged entries before they are written",
 			"an evicted entry never reaches the database", turnEvictionOff)
 	case e.Scope == flushstate.EvictsUnknown:
-		return problem(Warning, "the server may evict staged entries before they are written: it uses an unrecognized eviction policy ("+e.Policy+")",
+		return warning(codeUnknownEviction, "the server may evict staged entries before they are written: it uses an unrecognized eviction policy ("+e.Policy+")",
 			"an evicted entry never reaches the database; flush run logs a warning and continues", turnEvictionOff)
 	case e.LosesAnyKey():
 		return problem(Serious, "Redis could evict staged entries before they are written (maxmemory-policy "+e.Policy+")",
@@ -75,10 +75,10 @@ func (f *Facts) takePersistence() []Finding {
 	case f.Info["aof_enabled"] != "0":
 		return nil
 	case f.snapshotsDisabled():
-		return problem(Warning, "a Redis restart loses entries that have not been written to the database yet", "flush load can't recover them", "", "CONFIG SET appendonly yes")
+		return warning(codeNoPersistence, "a Redis restart loses entries that have not been written to the database yet", "flush load can't recover them", "", "CONFIG SET appendonly yes")
 	}
 
-	return problem(Warning, "after a crash, the last snapshot restores entries that were already written to the database", halts, "", "CONFIG SET appendonly yes")
+	return warning(codePersistence, "after a crash, the last snapshot restores entries that were already written to the database", halts, "", "CONFIG SET appendonly yes")
 }
 
 func (f *Facts) takeReplicas() (findings []Finding) {
@@ -94,14 +94,14 @@ func (f *Facts) takeReplicas() (findings []Finding) {
 	case !errors.Is(f.WaitErr, replication.ErrCantWait):
 		findings = problem(Note, "could not test whether a worker can wait for replicas: "+oneLine(f.WaitErr), "if it can't, "+risk, "resolve the error, then run doctor again")
 	case !f.Info.listsReplicas() || len(f.Replicas) > 0:
-		findings = problem(Warning, "a worker "+oneLine(f.WaitErr), risk, "check the replica logs; the server must allow WAIT and list its replicas in INFO")
+		findings = warning(codeNoWait, "a worker "+oneLine(f.WaitErr), risk, "check the replica logs; the server must allow WAIT and list its replicas in INFO")
 	default:
 		findings = problem(Note, "a worker "+oneLine(f.WaitErr), "as soon as the server has a replica, "+risk, "use a server that allows WAIT and lists its replicas in INFO")
 	}
 
 	for _, r := range f.Replicas {
 		if r.State != "online" || r.Lag > 10 {
-			findings = append(findings, problem(Warning, "replica "+r.Address+" may still contain entries that were already consumed",
+			findings = append(findings, warning(codeReplicaLag, "replica "+r.Address+" may still contain entries that were already consumed",
 				"a failover to this replica would restore entries that were already written, which halts the job", "check the replica's log")...)
 		}
 	}

@@ -18,18 +18,18 @@ func checkClock(f *Facts) []Finding {
 
 	var findings []Finding
 	if c.Stepped > 0 {
-		findings = append(findings, problem(Warning, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", formatDuration(c.Stepped)),
+		findings = append(findings, warning(codeClockJump, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", formatDuration(c.Stepped)),
 			"if the server clock jumps forward, locks expire while their holders "+
 				"are still working; if it jumps back, locks of dead processes last longer", keep)...)
 	}
 
 	if ahead := f.Keys.FenceAhead; ahead > time.Minute {
-		findings = append(findings, problem(Warning, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", formatDuration(ahead)),
+		findings = append(findings, warning(codeFenceAhead, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", formatDuration(ahead)),
 			"either the keys came from another server, or the clock was set back, which makes locks of dead processes last longer", keep)...)
 	}
 
 	if off := c.minOffset(); off.Abs() > time.Second && c.Stepped == 0 {
-		findings = append(findings, problem(Warning, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), formatDuration(c.Error)),
+		findings = append(findings, warning(codeClock, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), formatDuration(c.Error)),
 			"one of the clocks is wrong. If a correction moves the server clock forward, locks expire early. Schedulers use their own host's clock",
 			keep, "timedatectl set-ntp true")...)
 	}
@@ -45,7 +45,7 @@ func checkClock(f *Facts) []Finding {
 			why = "after a failover to this replica, locks of dead processes last longer"
 		}
 
-		findings = append(findings, problem(Warning, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), formatDuration(to.Error)), why, keep)...)
+		findings = append(findings, warning(codeReplicaClock, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), formatDuration(to.Error)), why, keep)...)
 	}
 
 	if len(findings) > 0 {
@@ -81,7 +81,7 @@ func checkLatency(f *Facts) []Finding {
 	case l.Median >= core.RenewTimeout(f.TTL):
 		return problem(Serious, what, "renewals time out, so every lock is lost", fix, commands...)
 	case l.Median >= f.TTL/20 || l.Max >= core.RenewTimeout(f.TTL):
-		return problem(Warning, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
+		return warning(codeLatency, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
 	}
 
 	return pass("%s", what)
@@ -104,13 +104,13 @@ func checkStalls(f *Facts) []Finding {
 	fork := time.Duration(forked) * time.Microsecond
 	var findings []Finding
 	if s := f.Slowest; s.Took >= longStall {
-		findings = append(findings, problem(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), formatDuration(s.Took), formatDuration(s.Ago)), why,
-			"change the program that sends it to work incrementally (SCAN instead of KEYS, UNLINK instead of DEL)", "SLOWLOG GET 10")...)
+		findings = append(findings, withCode(codeSlowCommand, problem(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), formatDuration(s.Took), formatDuration(s.Ago)), why,
+			"change the program that sends it to work incrementally (SCAN instead of KEYS, UNLINK instead of DEL)", "SLOWLOG GET 10"))...)
 	}
 
 	if fork >= longStall {
-		findings = append(findings, problem(level(fork), "Redis was blocked for "+formatDuration(fork)+" the last time it forked to save its data", why,
-			"store less data per server, or take snapshots on a replica")...)
+		findings = append(findings, withCode(codeSlowFork, problem(level(fork), "Redis was blocked for "+formatDuration(fork)+" the last time it forked to save its data", why,
+			"store less data per server, or take snapshots on a replica"))...)
 	}
 
 	if findings == nil && known {
@@ -134,19 +134,19 @@ func checkConnections(f *Facts) []Finding {
 			level = Serious
 		}
 
-		findings = append(findings, problem(level, fmt.Sprintf("%d of %d connections are in use", now, limit),
+		findings = append(findings, withCode(codeConnections, problem(level, fmt.Sprintf("%d of %d connections are in use", now, limit),
 			"at the limit, a process that needs to reconnect can't renew its locks", "find out which program holds the connections, or raise the limit",
-			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", limit*2))...)
+			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", limit*2)))...)
 	}
 
 	idle, hasTimeout := f.setting("timeout")
 	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= core.RenewInterval(f.TTL) {
-		findings = append(findings, problem(Warning, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
+		findings = append(findings, warning(codeIdleTimeout, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
 			fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect", formatDuration(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
 	}
 
 	if f.Advice != "" {
-		findings = append(findings, problem(Warning, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
+		findings = append(findings, warning(codeClientTimeout, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
 	}
 
 	if findings == nil && (known && hasNow) {
@@ -163,7 +163,7 @@ func checkSubscriptions(f *Facts) []Finding {
 	var findings []Finding
 	alive, known := f.setting("tcp-keepalive")
 	if known && alive == 0 {
-		findings = append(findings, problem(Warning, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
+		findings = append(findings, warning(codeKeepalive, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
 			"a lock can be handed to a dead waiter, which delays the next waiter by up to 4 s", "", "CONFIG SET tcp-keepalive 60")...)
 	}
 
@@ -171,7 +171,7 @@ func checkSubscriptions(f *Facts) []Finding {
 	for i := 0; i+3 < len(words); i += 4 {
 		hard, _ := strconv.ParseInt(words[i+1], 10, 64)
 		if words[i] == "pubsub" && hard > 0 && hard < minPubSubBuffer {
-			findings = append(findings, problem(Warning, fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
+			findings = append(findings, warning(codePubSubBuffer, fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
 				"waiters then miss notifications and fall back to polling", "", `CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`)...)
 		}
 	}
@@ -189,7 +189,7 @@ func checkScripts(f *Facts) []Finding {
 	case !known:
 		return nil
 	case limit <= 0:
-		return problem(Warning, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
+		return warning(codeScriptLimit, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
 			"", "CONFIG SET lua-time-limit 5000")
 	}
 

@@ -73,7 +73,7 @@ func checkTopology(f *Facts) []Finding {
 }
 
 func withoutReplica(primary string) []Finding {
-	return problem(Warning, primary+" has no replica", "if it fails, its locks can't be acquired or renewed until it recovers", "add a replica")
+	return warning(codeNoReplica, primary+" has no replica", "if it fails, its locks can't be acquired or renewed until it recovers", "add a replica")
 }
 
 // The longest time to detect an unresponsive primary, as a multiple of the configured timeout (down-after-milliseconds
@@ -116,16 +116,16 @@ func (f *Facts) slowFailover(detectionFactor float64, timeout time.Duration, com
 	}
 
 	if timeout <= best {
-		return problem(Warning, what, why, fix)
+		return warning(codeSlowFailover, what, why, fix)
 	}
 
-	return problem(Warning, what, why, fix, fmt.Sprint(command, " ", best.Milliseconds()))
+	return warning(codeSlowFailover, what, why, fix, fmt.Sprint(command, " ", best.Milliseconds()))
 }
 
 // checkSentinels checks whether the Sentinels can perform a failover, and how quickly.
 func checkSentinels(f *Facts) []Finding {
 	var findings []Finding
-	add := func(what, why, fix string) { findings = append(findings, problem(Warning, what, why, fix)...) }
+	add := func(code Code, what, why, fix string) { findings = append(findings, warning(code, what, why, fix)...) }
 	var slowest SentinelView
 	var noQuorum []string // addresses of Sentinels that can't reach a quorum
 	var reason error
@@ -138,16 +138,16 @@ func checkSentinels(f *Facts) []Finding {
 				"use a Sentinel user with these permissions", f.grantAtSentinels("+sentinel|master +sentinel|ckquorum"))...)
 			continue
 		case v.Err != nil:
-			add(fmt.Sprintf("the Sentinel at %s is not responding: %s", v.Address, oneLine(v.Err)), "a failover requires a majority of the Sentinels", "start the Sentinel, or remove it from the URL")
+			add(codeSentinelDown, fmt.Sprintf("the Sentinel at %s is not responding: %s", v.Address, oneLine(v.Err)), "a failover requires a majority of the Sentinels", "start the Sentinel, or remove it from the URL")
 			continue
 		case v.Primary != primaryOf(f.Sentinels):
-			add(fmt.Sprintf("the Sentinel at %s reports %s as the primary, but another reports %s", v.Address, v.Primary, primaryOf(f.Sentinels)),
+			add(codeSentinelSplit, fmt.Sprintf("the Sentinel at %s reports %s as the primary, but another reports %s", v.Address, v.Primary, primaryOf(f.Sentinels)),
 				"clients that use different Sentinels can acquire the same lock", "wait for the failover to finish; if the Sentinels still disagree, check their logs")
 		case v.NoQuorum != nil:
 			noQuorum = append(noQuorum, v.Address)
 			reason = v.NoQuorum
 		case v.Others < 2:
-			add(fmt.Sprintf("the primary is monitored by only %s", plural(int64(v.Others+1), "Sentinel", "Sentinels")), "if one Sentinel fails, too few remain to perform a failover", "run three Sentinels on hosts that fail independently")
+			add(codeFewSentinels, fmt.Sprintf("the primary is monitored by only %s", plural(int64(v.Others+1), "Sentinel", "Sentinels")), "if one Sentinel fails, too few remain to perform a failover", "run three Sentinels on hosts that fail independently")
 		}
 
 		responses, others = responses+1, max(others, v.Others)
@@ -162,7 +162,7 @@ func checkSentinels(f *Facts) []Finding {
 			fix = "the Sentinels can't reach each other; check sentinel-pass and the network between them"
 		}
 
-		add(fmt.Sprintf("failover is not possible: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, locks can't be acquired or renewed until it recovers", fix)
+		add(codeNoQuorum, fmt.Sprintf("failover is not possible: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, locks can't be acquired or renewed until it recovers", fix)
 	}
 
 	if unlinked := f.findDisconnectedReplicas(); len(unlinked) > 0 {

@@ -26,7 +26,7 @@ func (f *Facts) redisVersion() []Finding {
 	case major < 6:
 		return problem(Serious, f.Info.product()+" is too old", "Lockkeeper's scripts require version 6.0 or newer", "upgrade the server")
 	case name != "Redis" && name != "Valkey":
-		return problem(Warning, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
+		return warning(codeUntestedServer, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
 			"its scripting, ACLs and key expiration may differ in ways that affect locks", "use Redis or Valkey")
 	}
 

@@ -61,7 +61,7 @@ func checkCrontab(f *Facts) []Finding {
 		return nil
 	}
 
-	return problem(Warning, "cron also runs this crontab's commands, from "+f.CronFile,
+	return warning(codeCrontab, "cron also runs this crontab's commands, from "+f.CronFile,
 		"cron does not use locks, so each job runs an extra time on every host where cron is active",
 		"remove the entries from cron; for instructions, run lockkeeper schedule check with the same flags")
 }

@@ -26,6 +26,7 @@ type doctorFlags struct {
 	schedule bool
 	json     bool
 	strict   bool
+	ignore   []string
 
 	cronFile          string           // see Facts.CronFile
 	scheduleFile      *config.Schedule // nil unless the file is a schedule or crontab
@@ -51,12 +52,13 @@ not allowed to check, such as the settings of a managed service.
 For the list of checks, see docs/operations/redis.md#doctor.
 
 Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis is unreachable.
-With --strict, warnings also exit with 1. Notes never do.`,
+With --strict, warnings also exit with 1, unless you accept them with --ignore. Notes never do.`,
 		Example: `  lockkeeper doctor
   lockkeeper doctor --redis rediss://redis.example.com:6380 --ttl 3s
   lockkeeper doctor -f players.yaml            # a flush job
   lockkeeper doctor -f nightly.yaml            # a schedule
   lockkeeper doctor -f players.yaml --strict   # in a deploy pipeline
+  lockkeeper doctor --strict --ignore min_replicas --ignore slow_failover
   lockkeeper doctor --crontab /etc/lockkeeper/reports.crontab
   lockkeeper doctor --json | jq '.findings[] | select(.level == "serious")'`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -70,11 +72,17 @@ With --strict, warnings also exit with 1. Notes never do.`,
 	c.Flags().DurationVar(&f.ttl, "ttl", lockkeeper.DefaultTTL, "lock TTL to check against; with -f, defaults to the TTL in the config file")
 	c.Flags().BoolVar(&f.schedule, "schedule", false, "also check the permissions that schedulers need")
 	c.Flags().BoolVar(&f.strict, "strict", false, "exit with 1 on warnings too")
+	c.Flags().StringSliceVar(&f.ignore, "ignore", nil, "accept the warning with this `code`; can be repeated")
 	cli.AddJSONFlag(c, &f.json)
 	return c
 }
 
 func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
+	ignored, err := parseCodes(f.ignore)
+	if err != nil {
+		return err
+	}
+
 	j, err := loadConfig(a, c, f)
 	if err != nil {
 		return err
@@ -115,6 +123,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 
 	report := Diagnose(facts...)
 	report.isStrict = f.strict
+	report.accept(ignored)
 	return printReport(a, report, f.json)
 }
 

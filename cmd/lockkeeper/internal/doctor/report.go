@@ -30,6 +30,9 @@ type Finding struct {
 	Fix      string   `json:"fix,omitempty"`      // advice in prose
 	Commands []string `json:"commands,omitempty"` // uppercase for redis-cli or psql, otherwise for a shell
 
+	Code       Code `json:"code,omitempty"`     // empty unless the finding is a warning, or an accepted one
+	IsAccepted bool `json:"accepted,omitempty"` // --ignore has turned this warning into a note
+
 	brief string // printed after the name of a passing check in the text report
 }
 
@@ -78,12 +81,16 @@ func Diagnose(all ...*Facts) *Report {
 		}
 	}
 
+	r.judge()
+	return r
+}
+
+// judge sorts the findings, and sets the verdict.
+func (r *Report) judge() {
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return cmp.Compare(a.Level.rank(), b.Level.rank()) })
 	if len(r.Findings) > 0 {
 		r.Verdict = r.Findings[0].Level
 	}
-
-	return r
 }
 
 // replaceConfigSet turns CONFIG SET commands into prose advice, for servers that lack the command.
@@ -114,12 +121,38 @@ func (r *Report) count(l Level) (n int) {
 	return n
 }
 
+func (r *Report) countAccepted() (n int) {
+	for i := range r.Findings {
+		if r.Findings[i].IsAccepted {
+			n++
+		}
+	}
+
+	return n
+}
+
 // pass returns the result of a check that found no problem.
 func pass(format string, args ...any) []Finding {
 	return []Finding{{Level: OK, What: fmt.Sprintf(format, args...)}}
 }
 
-// problem returns the result of a check that found one problem.
+// problem returns the result of a check that found one problem. A warning also needs a code; see warning and withCode.
 func problem(level Level, what, why, fix string, commands ...string) []Finding {
 	return []Finding{{Level: level, What: what, Why: why, Fix: fix, Commands: commands}}
+}
+
+// warning is problem for the level Warning.
+func warning(code Code, what, why, fix string, commands ...string) []Finding {
+	return withCode(code, problem(Warning, what, why, fix, commands...))
+}
+
+// withCode gives a code to those findings that are warnings.
+func withCode(code Code, findings []Finding) []Finding {
+	for i := range findings {
+		if findings[i].Level == Warning {
+			findings[i].Code = code
+		}
+	}
+
+	return findings
 }

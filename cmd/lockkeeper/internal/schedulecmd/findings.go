@@ -17,11 +17,19 @@ import (
 // A Finding is a possible mistake in a valid schedule. Both schedule check and doctor print it.
 type Finding struct {
 	Job         string // "" if it is about several jobs or the file
+	Code        string // identifies a warning for doctor --ignore; a note needs none
 	IsWarning   bool   // evidence of a mistake; otherwise, a correct setup can have this finding too
 	Problem     string
 	Consequence string // "" if Problem includes it
 	Remedy      string // "" if Problem includes it
 }
+
+// The values of Finding.Code, which are public.
+const (
+	CodeProgram    = "program"
+	CodeOnFailure  = "on_failure"
+	CodeNestedLock = "nested_lock"
+)
 
 // String formats the finding as one sentence, without the job.
 func (f Finding) String() string {
@@ -92,12 +100,13 @@ func diagnoseJob(j *config.Command, now time.Time) (findings []Finding) {
 	}
 
 	if here, err := withCronDefaults(j); err == nil { // the scheduler may run as another user than this command
-		add(diagnoseProgram("the job", here.Args, here.Dir))
+		add(diagnoseProgram(CodeProgram, "the job", here.Args, here.Dir))
 	}
 
 	add(findShellOperator(j.Args, `replace "run" with "shell", and write the command as one string`))
 	if name := j.Semaphore.Name; name != "" && runsWithLock(j.Args, name) {
 		add(&Finding{
+			Code:        CodeNestedLock,
 			IsWarning:   true,
 			Problem:     "the command acquires " + name + " again",
 			Consequence: "it fails whenever waiting could deadlock",
@@ -106,7 +115,7 @@ func diagnoseJob(j *config.Command, now time.Time) (findings []Finding) {
 	}
 
 	if j.OnFailure != nil {
-		add(diagnoseProgram("on_failure", j.OnFailure, onFailureDir(j)))
+		add(diagnoseProgram(CodeOnFailure, "on_failure", j.OnFailure, onFailureDir(j)))
 		add(findShellOperator(j.OnFailure, `write on_failure: [sh, -c, "COMMAND"]`))
 	}
 
@@ -115,7 +124,7 @@ func diagnoseJob(j *config.Command, now time.Time) (findings []Finding) {
 
 // diagnoseProgram says why this host can't start a command, or returns nil. A missing or inaccessible program is only a
 // note, because the file may be meant for other hosts or users.
-func diagnoseProgram(subject string, args []string, dir string) *Finding {
+func diagnoseProgram(code, subject string, args []string, dir string) *Finding {
 	missing := func(problem string) *Finding {
 		return &Finding{
 			Problem:     problem,
@@ -136,7 +145,7 @@ func diagnoseProgram(subject string, args []string, dir string) *Finding {
 	case errors.Is(err, exec.ErrNotFound):
 		return missing(args[0] + " isn't in this host's PATH")
 	default:
-		return &Finding{IsWarning: !errors.Is(err, fs.ErrPermission), Problem: subject + " can't run here: " + err.Error()}
+		return &Finding{Code: code, IsWarning: !errors.Is(err, fs.ErrPermission), Problem: subject + " can't run here: " + err.Error()}
 	}
 }
 
