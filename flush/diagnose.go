@@ -85,6 +85,7 @@ func (e *Engine) startDiagnosis(ctx context.Context, s *SQL, knownKeys []string)
 		Reviewer:   reviewer,
 		Survey:     survey,
 		Control:    control,
+		History:    diagnose.NewHistory(e.job.Routes, control),
 		OpenJob:    e.jobUnder,
 	}, nil
 }

@@ -184,7 +184,7 @@ func TestDiagnoseCoversSettingsSchemaAndPauses(t *testing.T) {
 
 	findings := diagnoseJob(env.WithMappings(flushtest.LatestViews("v:{id}")))
 
-	assert.Equal(t, summarize(findings), "warning settings, warning schema, warning pause", findings)
+	assert.Equal(t, summarize(findings), "warning settings, note schema, warning pause", findings)
 	for _, finding := range findings {
 		assert.Equal(t, finding.Mapping, "post", finding)
 		assert.NotEqual(t, finding.Remedy, "", finding)
@@ -267,6 +267,123 @@ func TestDiagnoseExpectsRowsFromAnotherMapping(t *testing.T) {
 	findings := diagnoseJob(env)
 
 	assert.Equal(t, summarize(findings), "note schema, note unwritten", findings)
+}
+
+func TestDiagnoseExpectsRowsFromCustomSQL(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ name, statement, want string }{
+		{name: "same table", statement: "INSERT INTO article (id) VALUES (:id)"},
+		{name: "other table", statement: "INSERT INTO audit (id) VALUES (:id)", want: "no_row:article"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			queue := flush.Mapping{Name: "new", Keys: "new", Source: flush.Lists, Each: &flush.Each{Value: "{id}"}, Take: true,
+				Values: flushtest.Columns("id int64"), SQL: []string{tt.statement}}
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), queue, addToArticles("v:{id}", "views"))
+			env.Exec("CREATE TABLE article (id bigint PRIMARY KEY, views bigint)", "CREATE TABLE audit (id bigint)")
+			sendForEachID(env, "RPUSH new #; INCR v:#")
+
+			assert.Equal(t, listWarnings(diagnoseJob(env)), tt.want)
+		})
+	}
+}
+
+func TestDiagnoseAsksNoUniqueIndexOfPartitionedTable(t *testing.T) {
+	t.Parallel()
+	upserting := addToArticles("v:{id}", "views")
+	upserting.Write = flush.Upsert
+	for _, tt := range []struct {
+		name, primaryKey string
+		mapping          flush.Mapping
+		want             string
+	}{
+		{name: "update", primaryKey: "id, shard", mapping: addToArticles("v:{id}", "views")},
+		{name: "upsert", primaryKey: "id, shard", mapping: upserting},
+		{name: "table scan", primaryKey: "shard, id", mapping: addToArticles("v:{id}", "views"), want: "unique_index:article"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			flushtest.ForDatabases(t, []string{"postgres", "mariadb"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE article (id bigint, shard int DEFAULT 0, views bigint, " +
+					"PRIMARY KEY (" + tt.primaryKey + ")) PARTITION BY HASH (shard)")
+
+				findings := diagnoseJob(env)
+
+				assert.Equal(t, listWarnings(findings), tt.want, findings)
+				assert.NotContains(t, fmt.Sprint(findings), "create a unique index")
+			}, tt.mapping)
+		})
+	}
+}
+
+func TestSecondMappingOfTableCausesNoWarningAboutTheFirst(t *testing.T) {
+	t.Parallel()
+	marked := copyToArticles("views int64")
+	marked.Follow = false
+	intake := flush.KeysOf("", flushtest.JobName).Changed
+	for _, tt := range []struct {
+		name             string
+		mapping          flush.Mapping
+		flushed, pending string
+		want             string
+	}{
+		{name: "marked", mapping: marked, flushed: "HSET a:# views 1001; SADD " + intake + " a:#"},
+		{name: "never marked", mapping: marked, pending: "HSET a:# views 1001", want: "unmarked:article:1"},
+		{name: "decreases", mapping: copyToArticles("views int64"), flushed: "HSET a:# views 1001", pending: "HSET a:# views 1"},
+		{name: "orphans", mapping: addToArticles("v:{id}", "views"), flushed: "INCR v:#", pending: "INCR v:99#"},
+		{name: "another tenant", mapping: addToArticles("v:{id}", "views"), flushed: "INCR v:#", pending: "INCR :1:v:#"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
+			createArticles(env)
+			sendForEachID(env, tt.flushed)
+			worker := env.StartWorker("first", env.Sink, nil)
+			if tt.flushed != "" {
+				env.WaitForRows("SELECT min(views) FROM article", "1001")
+			}
+			env.WaitForStatus("the mapping has run", func(s flush.Status) bool { return len(s.Recorded) > 0 && s.Dirty == 0 })
+			worker.Stop()
+			sendForEachID(env, tt.pending)
+
+			findings := diagnoseJob(env.WithMappings(tt.mapping, addToArticles("l:{id}", "likes")))
+
+			assert.Equal(t, listWarnings(findings), tt.want, findings)
+		})
+	}
+}
+
+func TestRenamedMappingHasStillMatched(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ name, leftovers string }{
+		{name: "no keys"},
+		{name: "only ignored keys", leftovers: "INCR v:2026-w#"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			views := addToArticles("v:{id}", "views")
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), views)
+			createArticles(env)
+			env.Do("INCR", "v:1")
+			env.ScanAndPass(env.NewSession())
+			sendForEachID(env, tt.leftovers)
+			env.EditMappings(views, addToArticles("l:{id}", "likes"))
+
+			env.StartWorker("second", env.Sink, nil)
+			env.WaitForStatus("both are scanned", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) == 2 })
+
+			status := env.ReadStatus()
+			assert.SliceEqual(t, status.NeverMatched, []string{"article:2"})
+			assert.False(t, status.Members[0].Scans[0].NothingFits)
+		})
+	}
+}
+
+func TestExpiryRemedyCoversDecreasingCounters(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), copyToArticles("likes int64"))
+	createArticles(env)
+	sendCommands(env, "HSET a:1 likes 501; EXPIRE a:1 3600")
+
+	findings := diagnoseJob(env)
+
+	assert.Contains(t, fmt.Sprint(findings), "from its row and then set merge: max (merge: replace if the counter can decrease)")
 }
 
 func TestDiagnoseNotesMissingPermissions(t *testing.T) {

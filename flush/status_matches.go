@@ -21,7 +21,7 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 	active, _ := s.activeWorker()
 	for _, m := range s.Recorded {
 		patterns := m.Keys + " " + m.Entries // as in route.Route.Patterns
-		if !hasEmptyScan(active.Scans, m.Name) || control.HasMatched(m.Name, patterns) {
+		if !hasEmptyScan(active.Scans, m.Name) || control.HasAnyMatched(patterns) {
 			continue
 		}
 		if m.Take {

@@ -26,6 +26,7 @@ type Diagnosis struct {
 	Reviewer *configguard.Reviewer
 	Survey   *job.Survey
 	Control  ledger.Control
+	History  *History
 	OpenJob  configguard.OpenJob
 
 	Findings []flushstate.Finding

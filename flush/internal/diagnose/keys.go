@@ -19,7 +19,7 @@ import (
 func (d *Diagnosis) explainNoKeys(ctx context.Context, r *route.Route) {
 	reader := r.Reader()
 	pattern := r.Mapper.Keys
-	hasMatched := d.Control.HasMatched(reader.Name, reader.Patterns)
+	hasMatched := d.Control.HasAnyMatched(reader.Patterns)
 
 	if similar, found := d.Survey.Similar[reader]; found {
 		d.add(r, flushstate.KindNoKeys, flushstate.Finding{

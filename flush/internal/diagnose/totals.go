@@ -19,7 +19,7 @@ func (d *Diagnosis) checkLowering(ctx context.Context, r *route.Route) {
 	})
 	for _, finding := range d.FindLowering(ctx, r, totals) {
 		// Once the rows come from this mapping, lower values are just pending decreases, as of a stock level.
-		if d.Control.Mappings().SettingsHashes[r.Name] == r.RowsHash {
+		if d.History.HasSameRows(r) {
 			finding.IsWarning = false
 		}
 		d.add(r, flushstate.KindData, finding)

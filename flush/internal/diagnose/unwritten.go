@@ -3,9 +3,7 @@ package diagnose
 import (
 	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -31,7 +29,7 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 	var finding flushstate.Finding
 	switch {
 	case 2*plan.NoRow > entries:
-		hasFoundRow := plan.Update+plan.Same > 0 || d.Control.HasFoundRow(r.Name, r.Hash)
+		hasFoundRow := plan.Update+plan.Same > 0 || d.Control.HasAnyFoundRow(r.Hash)
 		finding = flushstate.Finding{
 			Code:        flushstate.CodeNoRow,
 			IsWarning:   plan.NoRow >= manyEntries && !hasFoundRow && !d.insertsInto(r.Table.Name),
@@ -52,7 +50,7 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 		}
 	case d.hasWarned(r, flushstate.KindData):
 		return // a misspelled field explains any ignored entries
-	case entries == 0 && plan.Stay > 0 && !d.Control.HasMatched(reader.Name, reader.Patterns):
+	case entries == 0 && plan.Stay > 0 && !d.Control.HasAnyMatched(reader.Patterns):
 		finding = flushstate.Finding{
 			Problem: fmt.Sprintf("the mapping ignores every examined entry, as in %s: %s",
 				value.Show(plan.Staying[0].Key), plan.Staying[0].Reason),
@@ -64,9 +62,7 @@ func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
 	d.add(r, flushstate.KindUnwritten, finding)
 }
 
-// insertsInto reports whether one of the job's mappings inserts rows into the table.
+// insertsInto reports whether one of the job's mappings may insert rows into the table.
 func (d *Diagnosis) insertsInto(table string) bool {
-	return slices.ContainsFunc(d.Job.Routes, func(r *route.Route) bool {
-		return !r.IsCustom() && r.Table.Write != dialect.Update && strings.EqualFold(r.Table.Name, table)
-	})
+	return slices.ContainsFunc(d.Job.Routes, func(r *route.Route) bool { return r.MayInsertInto(table) })
 }

@@ -206,6 +206,13 @@ WHERE ` + mysqlIsTable + ` AND SEQ_IN_INDEX = 1 AND INDEX_TYPE = 'BTREE'` + high
 	return cascades, indexed, s.catalogArgs(info)
 }
 
+func (s mysql) isPartitioned(ctx context.Context, q Queryer, info *tableInfo) (found bool, err error) {
+	const text = "SELECT count(*) > 0 FROM information_schema.TABLES WHERE " + mysqlIsTable +
+		" AND CREATE_OPTIONS LIKE '%partitioned%'"
+	err = query(ctx, q, scanInto(&found), text, s.catalogArgs(info)...)
+	return found, err
+}
+
 // checkTransactional rejects a table that doesn't use InnoDB, and a view, whose engine is NULL in the catalog.
 func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableName) error {
 	checkEngine := func(rows *sql.Rows) error {

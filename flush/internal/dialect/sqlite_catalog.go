@@ -123,6 +123,8 @@ WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCAD
 	return cascades, indexed, []any{info.table.Name}
 }
 
+func (sqlite) isPartitioned(context.Context, Queryer, *tableInfo) (bool, error) { return false, nil }
+
 // readLocation identifies the database by its path, which stands in for the server, address and replication name that
 // SQLite lacks. former is the job's previous path, or "". If that file is gone, it counts as moved rather than copied.
 func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Location, error) {

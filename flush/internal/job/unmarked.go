@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -33,12 +34,14 @@ func (j *Job) UnmarkedRoutes(ctx context.Context) (route.Routes, error) {
 
 	recorded := control.Mappings().SettingsHashes
 	isRecordMissing := len(recorded) == 0 && control.Database() != "" // the earliest releases don't record mappings
+	formerNames := j.Routes.FormerNames(recorded)
 	return candidates.Filter(func(r *route.Route) bool {
-		if control.HasDigests(r.Name) {
+		name := cmp.Or(formerNames[r], r.Name)
+		if control.HasDigests(name) {
 			return false // the program may run its own scans
 		}
-		isNew := recorded[r.Name] == "" && !isRecordMissing
-		return isNew || !wasEverMarked || control.IsUnmarked(r.Name)
+		isNew := formerNames[r] == "" && !isRecordMissing
+		return isNew || !wasEverMarked || control.IsUnmarked(name)
 	}), nil
 }
 

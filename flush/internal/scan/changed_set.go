@@ -35,7 +35,7 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 	}
 
 	// The key pattern is trusted once any scan has found a Redis key that confirms it.
-	s.hasMatch = control.HasMatched(s.route.Name, s.route.Patterns)
+	s.hasMatch = control.HasAnyMatched(s.route.Patterns)
 	if err := s.consumeMembers(ctx); err != nil {
 		return err
 	}

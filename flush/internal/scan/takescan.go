@@ -122,7 +122,7 @@ func (s *takeScan) flagWrongPattern(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.result.NothingFits = !control.HasMatched(s.route.Name, s.route.Patterns)
+	s.result.NothingFits = !control.HasAnyMatched(s.route.Patterns)
 	return nil
 }
 

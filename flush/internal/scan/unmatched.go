@@ -65,7 +65,7 @@ func (rn *Runner) suspectMappings(ctx context.Context, keyless route.Routes) rou
 
 	var suspects route.Routes
 	for _, r := range keyless {
-		if r.Take && control.HasMatched(r.Name, r.Patterns) {
+		if r.Take && control.HasAnyMatched(r.Patterns) {
 			continue
 		}
 		suspects = append(suspects, r)

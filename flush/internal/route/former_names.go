@@ -1,0 +1,46 @@
+package route
+
+import (
+	"maps"
+	"slices"
+)
+
+// FormerNames returns the name under which each mapping last ran, and omits the new ones. recorded holds the RowsHash
+// of the mappings that last ran, by name.
+//
+// A default name isn't stable: a second mapping for the table posts renames the first one to posts:1.
+func (all Routes) FormerNames(recorded map[string]string) map[*Route]string {
+	former := make(map[*Route]string)
+	unclaimed := maps.Clone(recorded)
+	claimEach := func(nameOf func(*Route) string) {
+		for _, r := range all {
+			if former[r] != "" {
+				continue
+			}
+			name := nameOf(r)
+			if unclaimed[name] != "" {
+				former[r] = name
+				delete(unclaimed, name)
+			}
+		}
+	}
+
+	// Unchanged mappings go first, because a new one may have taken their name.
+	claimEach(func(r *Route) string { return findNameWithHash(unclaimed, r) })
+	claimEach(func(r *Route) string { return r.Name })
+	claimEach(func(r *Route) string { return r.Table.Name })
+	return former
+}
+
+// findNameWithHash returns a name that is recorded with r's RowsHash, preferably its own, or "".
+func findNameWithHash(recorded map[string]string, r *Route) string {
+	if recorded[r.Name] == r.RowsHash {
+		return r.Name
+	}
+	for _, name := range slices.Sorted(maps.Keys(recorded)) {
+		if recorded[name] == r.RowsHash {
+			return name
+		}
+	}
+	return ""
+}
