@@ -36,7 +36,7 @@ func (f Finding) String() string { return flushstate.Finding(f).String() }
 
 // Diagnose looks for mistakes in the job's settings, its tables and a sample of its data, without writing anything. It
 // covers the warnings of [Describe], [SQL.SideEffects], [SQL.Losses] and [Engine.Plan], but not the errors of
-// [SQL.CheckMappings].
+// [SQL.CheckMappings]. It also warns if a worker that runs the same mapping has paused it, or finds nothing that matches.
 //
 // Its keyspace searches give up after a few seconds in total. That, like a failed read or a missing permission, yields
 // a note instead of an error. If ctx is canceled, Diagnose returns the findings so far along with the error.
@@ -64,7 +64,33 @@ func (e *Engine) Diagnose(ctx context.Context) ([]Finding, error) {
 	d.CheckSamples(ctx)
 	d.CheckJob(ctx)
 	d.CheckPauses(ctx)
+
+	worker, err := e.readActiveWorker(ctx)
+	if err != nil {
+		d.Findings = append(d.Findings, diagnose.Incomplete("the check of the active worker", err))
+	}
+	d.CheckRunning(hashMappings(e.cfg.Mappings...), worker)
 	return exportFindings(d.Findings), ctx.Err()
+}
+
+// readActiveWorker returns what the active worker has reported, or nil if there is none.
+func (e *Engine) readActiveWorker(ctx context.Context) (*diagnose.Worker, error) {
+	status, err := e.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	active, found := status.activeWorker()
+	if !found {
+		return nil, nil
+	}
+
+	worker := &diagnose.Worker{NothingFits: make(map[string]string)}
+	for _, scan := range active.Scans {
+		if scan.NothingFits {
+			worker.NothingFits[scan.Table] = scan.WhyIgnored
+		}
+	}
+	return worker, nil
 }
 
 // startDiagnosis surveys the keyspace. knownKeys lists Redis keys that the caller has already found.

@@ -226,7 +226,7 @@ func TestDiagnoseWarnsOfEachColumn(t *testing.T) {
 		{name: "lowering", mapping: both, pending: "HSET a:# views 1 likes 1",
 			want: "lowering:article.views, lowering:article.likes"},
 		{name: "bad values", mapping: both, pending: "HSET a:# views 1001 likes many", want: "parked:article.likes"},
-		{name: "respelled field", mapping: renamed, pending: "HSET a:# viewCount 1001", want: "field_name:article.views"},
+		{name: "respelled field", mapping: renamed, pending: "HSET a:1 viewCount 1001", want: "field_name:article.views"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
@@ -301,7 +301,7 @@ func TestDiagnoseAsksNoUniqueIndexOfPartitionedTable(t *testing.T) {
 		{name: "table scan", primaryKey: "shard, id", mapping: addToArticles("v:{id}", "views"), want: "unique_index:article"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			flushtest.ForDatabases(t, []string{"postgres", "mariadb"}, func(t *testing.T, env *flushtest.Env) {
+			flushtest.ForDatabases(t, []string{"PostgreSQL", "MariaDB"}, func(t *testing.T, env *flushtest.Env) {
 				env.Exec("CREATE TABLE article (id bigint, shard int DEFAULT 0, views bigint, " +
 					"PRIMARY KEY (" + tt.primaryKey + ")) PARTITION BY HASH (shard)")
 

@@ -22,6 +22,14 @@ const (
 	CodeRunningTotals = "running_totals"
 	CodeExpiry        = "expiry"
 	CodeFieldName     = "field_name"
+	CodeAutoPause     = "auto_pause"
+	CodeNothingFits   = "nothing_fits"
+	CodeKeyType       = "key_type"
+	CodeChangedType   = "changed_type"
+	CodeChangedSet    = "changed_set"
+	CodeErased        = "erased"
+	CodeNotNull       = "not_null"
+	CodeTimeUnit      = "time_unit"
 )
 
 // FormatCode returns the argument of doctor --ignore that accepts a warning, such as expiry:posts.likes. owner is a

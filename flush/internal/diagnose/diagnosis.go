@@ -39,9 +39,10 @@ func (d *Diagnosis) CheckJob(ctx context.Context) {
 	d.checkOtherPrefixes(ctx)
 }
 
-// CheckPlanned checks the data of a mapping that has already been planned.
-func (d *Diagnosis) CheckPlanned(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) {
+// checkPlanned checks the data of a mapping that has already been planned.
+func (d *Diagnosis) checkPlanned(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) {
 	d.checkLostFields(r, plan)
+	d.skip("the check of the changed set", d.checkChangedSet(ctx, r))
 
 	keys := d.sampleOf(r)
 	if len(keys) == 0 && countEntries(plan)+plan.Stay == 0 {
@@ -56,24 +57,47 @@ func (d *Diagnosis) CheckPlanned(ctx context.Context, r *route.Route, plan *reco
 		d.skip("the check of TTLs", d.checkExpiry(ctx, r, keys))
 		d.skip("the check of field names", d.checkSpelling(ctx, r, keys))
 	}
-	d.checkUnwritten(r, plan)
+	d.checkTimeUnits(r, plan)
+	d.skip("the check of the table "+r.Table.Name, d.checkMissingFields(ctx, r, plan))
+	d.checkUnwritten(ctx, r, plan)
 }
 
-// CheckSamples plans a sample of each mapping, and calls CheckPlanned with it.
-func (d *Diagnosis) CheckSamples(ctx context.Context) {
+// CheckPlan checks the data that a plan has examined. For some mappings, that is only their dirty keys. If those are
+// too few for a warning, it checks a sample instead, so that a plan has the same findings as CheckSamples.
+func (d *Diagnosis) CheckPlan(ctx context.Context, plan *reconcile.Plan) {
 	for _, reader := range d.Job.Routes.Readers() {
-		plan, err := d.PlanSample(ctx, reader, d.sampleOf(reader))
-		if err != nil {
-			d.skip("the check of the data of "+reader.Name, err)
-			continue
-		}
-		for _, r := range reader.Family {
-			d.CheckPlanned(ctx, r, &plan.Tables[r.Rank])
+		examined := countEntries(&plan.Tables[reader.Rank])
+		if !reconcile.IsWalked(reader) && examined < manyEntries && len(d.sampleOf(reader)) > examined {
+			d.checkSample(ctx, reader)
+		} else {
+			d.checkFamily(ctx, reader, plan)
 		}
 	}
 }
 
-// CheckPauses reports the mappings that a worker would pause, and hasn't yet.
+// CheckSamples plans a sample of each mapping, and checks its data.
+func (d *Diagnosis) CheckSamples(ctx context.Context) {
+	for _, reader := range d.Job.Routes.Readers() {
+		d.checkSample(ctx, reader)
+	}
+}
+
+func (d *Diagnosis) checkSample(ctx context.Context, reader *route.Route) {
+	plan, err := d.PlanSample(ctx, reader, d.sampleOf(reader))
+	if err != nil {
+		d.skip("the check of the data of "+reader.Name, err)
+		return
+	}
+	d.checkFamily(ctx, reader, plan)
+}
+
+func (d *Diagnosis) checkFamily(ctx context.Context, reader *route.Route, plan *reconcile.Plan) {
+	for _, r := range reader.Family {
+		d.checkPlanned(ctx, r, &plan.Tables[r.Rank])
+	}
+}
+
+// CheckPauses reports the mappings that a worker would pause for a config change, or keep paused.
 func (d *Diagnosis) CheckPauses(ctx context.Context) {
 	ctx, stop := job.LimitSearch(ctx, job.MaxSearch)
 	defer stop()
@@ -82,7 +106,7 @@ func (d *Diagnosis) CheckPauses(ctx context.Context) {
 	d.skip("the check for unsafe config changes", cmp.Or(context.Cause(ctx), err))
 	for _, r := range d.Job.Routes {
 		pause, wouldPause := pauses[r.Name]
-		if !wouldPause || d.Control.Pauses()[r.Name].Change == pause.Change {
+		if !wouldPause {
 			continue
 		}
 		d.add(r, flushstate.KindPause, flushstate.Finding{
@@ -104,16 +128,15 @@ func (d *Diagnosis) add(r *route.Route, kind string, finding flushstate.Finding)
 	d.Findings = append(d.Findings, finding)
 }
 
-func (d *Diagnosis) hasWarned(r *route.Route, kind string) bool {
-	return slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
-		return f.IsWarning && f.Mapping == r.Name && f.Kind == kind
-	})
-}
-
 func (d *Diagnosis) hasWarnedOf(r *route.Route, code, column string) bool {
 	return slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
 		return f.IsWarning && f.Mapping == r.Name && f.Code == code && f.Column == column
 	})
+}
+
+// adviseIgnoring says how to accept a warning that a correct setup can have too.
+func adviseIgnoring(code string, r *route.Route, column string) string {
+	return "run doctor with --ignore " + flushstate.FormatCode(code, r.Name, column)
 }
 
 // skip notes that a check is incomplete, unless err is nil or the same note exists.

@@ -34,3 +34,30 @@ func (h *History) HasSameRows(r *route.Route) bool {
 	m, isKnown := h.meanings[former]
 	return h.recorded.SettingsHashes[former] == r.RowsHash && (!isKnown || m.Table == r.Table.Name)
 }
+
+// hasSameChangedSet reports false if the mapping is known to have run with another changed set, or with none.
+func (h *History) hasSameChangedSet(r *route.Route) bool {
+	m, isKnown := h.meanings[h.NameOf(r)]
+	return !isKnown || m.ChangedSet == r.ChangedSet
+}
+
+// hasVisibleEdit reports whether the job's state shows that the mapping is new or edited. It doesn't record every
+// setting: except and no_row, for example, only change the hash of all mappings.
+func (h *History) hasVisibleEdit(r *route.Route) bool {
+	m, isKnown := h.meanings[h.NameOf(r)]
+	return !h.HasSameRows(r) || !h.hasSameChangedSet(r) || isKnown && m.IsTaken != r.Take
+}
+
+// listUnedited returns the mappings that seem to be configured as they last ran. configHash is the hash of all routes.
+func (h *History) listUnedited(routes route.Routes, configHash string) route.Routes {
+	isUnrecorded := h.recorded.ConfigHash == "" // then a worker assumes no edit either, and ends no pause
+	if isUnrecorded || h.recorded.ConfigHash == configHash {
+		return routes
+	}
+
+	unedited := routes.Filter(func(r *route.Route) bool { return !h.hasVisibleEdit(r) })
+	if len(unedited) == len(routes) && len(routes) == len(h.recorded.SettingsHashes) {
+		return nil // the edit is invisible, so it may concern any mapping
+	}
+	return unedited
+}

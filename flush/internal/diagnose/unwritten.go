@@ -1,9 +1,11 @@
 package diagnose
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -19,50 +21,109 @@ func countEntries(plan *reconcile.TablePlan) int {
 }
 
 // checkUnwritten reports a mapping that would park, drop or ignore most of its entries.
-func (d *Diagnosis) checkUnwritten(r *route.Route, plan *reconcile.TablePlan) {
-	if plan.Problem != nil && plan.DDL == "" {
-		return // its entries weren't compared with their rows
-	}
-
+func (d *Diagnosis) checkUnwritten(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) {
 	entries := countEntries(plan)
-	reader := r.Reader()
-	var finding flushstate.Finding
 	switch {
+	case plan.Park > 0 && d.hasFixedKeyOfWrongType(ctx, r):
+		_, reason := plan.MainParkCause()
+		d.add(r, flushstate.KindUnwritten, flushstate.Finding{
+			Code:      flushstate.CodeKeyType,
+			IsWarning: true,
+			Problem:   fmt.Sprintf("nothing in %q can be written: %s", r.Mapper.Keys.Text, reason),
+		})
+	case plan.Problem != nil && plan.DDL == "": // its entries weren't compared with their rows
 	case 2*plan.NoRow > entries:
-		hasFoundRow := plan.Update+plan.Same > 0 || d.Control.HasAnyFoundRow(r.Hash)
-		finding = flushstate.Finding{
-			Code:        flushstate.CodeNoRow,
-			IsWarning:   plan.NoRow >= manyEntries && !hasFoundRow && !d.insertsInto(r.Table.Name),
-			Problem:     fmt.Sprintf("table %q has no row for %d of %d examined entries", r.Table.Name, plan.NoRow, entries),
-			Consequence: "they would be parked",
-			Remedy:      "unless those rows were deleted, check the database URL, the table and the key columns",
-		}
-		if r.DropsWithoutRow {
-			finding.Consequence = "they would be dropped"
-		}
+		d.reportMissingRows(r, plan)
 	case 2*plan.Park > entries:
-		column, reason := plan.MainParkCause()
-		finding = flushstate.Finding{
-			Code:      flushstate.CodeParked,
-			Column:    column,
-			IsWarning: plan.Park >= manyEntries && !r.NeedsMarks(), // the application may never mark these keys
-			Problem:   fmt.Sprintf("%d of %d examined entries would be parked: %s", plan.Park, entries, reason),
-		}
-	case d.hasWarned(r, flushstate.KindData):
-		return // a misspelled field explains any ignored entries
-	case entries == 0 && plan.Stay > 0 && !d.Control.HasAnyMatched(reader.Patterns):
-		finding = flushstate.Finding{
-			Problem: fmt.Sprintf("the mapping ignores every examined entry, as in %s: %s",
-				value.Show(plan.Staying[0].Key), plan.Staying[0].Reason),
-			Remedy: "check its patterns and field names",
-		}
-	default:
-		return
+		d.reportParked(r, plan)
+	case entries == 0 && plan.Stay > 0:
+		d.reportIgnored(r, plan)
+	}
+}
+
+// hasFixedKeyOfWrongType reports whether the mapping names a single Redis key, which exists with another type.
+func (d *Diagnosis) hasFixedKeyOfWrongType(ctx context.Context, r *route.Route) bool {
+	keys := d.sampleOf(r)
+	if !r.Mapper.Keys.IsFixed() || len(keys) == 0 {
+		return false
+	}
+	found, err := d.Job.Redis.ReadSize(ctx, r.Mapper.KeyType(), keys[0])
+	return err == nil && found.Type != "" && found.Type != r.Mapper.KeyType()
+}
+
+func (d *Diagnosis) reportMissingRows(r *route.Route, plan *reconcile.TablePlan) {
+	hasFoundRow := plan.Update+plan.Same > 0 || d.Control.HasAnyFoundRow(r.Hash)
+	finding := flushstate.Finding{
+		Code:        flushstate.CodeNoRow,
+		IsWarning:   plan.NoRow >= manyEntries && !hasFoundRow && !d.othersInsertInto(r),
+		Problem:     fmt.Sprintf("table %q has no row for %d of %d examined entries", r.Table.Name, plan.NoRow, countEntries(plan)),
+		Consequence: "they would be parked",
+		Remedy:      "unless those rows were deleted, check the database URL, the table and the key columns",
+	}
+	if r.DropsWithoutRow {
+		finding.Consequence = "they would be dropped"
 	}
 	d.add(r, flushstate.KindUnwritten, finding)
 }
 
-// insertsInto reports whether one of the job's mappings may insert rows into the table.
-func (d *Diagnosis) insertsInto(table string) bool {
-	return slices.ContainsFunc(d.Job.Routes, func(r *route.Route) bool { return r.MayInsertInto(table) })
+func (d *Diagnosis) reportParked(r *route.Route, plan *reconcile.TablePlan) {
+	// The application may never mark these keys, unless they have already paused the mapping.
+	reachWorker := !r.NeedsMarks() || d.Control.Pauses()[d.History.NameOf(r)].Auto
+	column, reason := plan.MainParkCause()
+	finding := flushstate.Finding{
+		Code:      flushstate.CodeParked,
+		Column:    column,
+		IsWarning: plan.Park >= manyEntries && reachWorker,
+		Problem:   fmt.Sprintf("%d of %d examined entries would be parked: %s", plan.Park, countEntries(plan), reason),
+	}
+	if d.hasOnlyInvalidKeys(r) {
+		finding.Remedy = "if these keys belong to something else, list them under except"
+	}
+	d.add(r, flushstate.KindUnwritten, finding)
+}
+
+// hasOnlyInvalidKeys reports whether no sampled key has placeholders of the right types.
+func (d *Diagnosis) hasOnlyInvalidKeys(r *route.Route) bool {
+	keys := d.sampleOf(r)
+	return len(keys) > 0 && lists.Every(keys, func(key string) bool { return r.Mapper.CheckKey(key) != nil })
+}
+
+// reportIgnored reports a mapping that ignores all its entries. An idle one does too if they belong to something else.
+func (d *Diagnosis) reportIgnored(r *route.Route, plan *reconcile.TablePlan) {
+	hasMatched := d.Control.HasAnyMatched(r.Reader().Patterns) || d.Control.IsProved(d.History.NameOf(r), r.Hash)
+	isExplained := slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
+		return f.IsWarning && f.Mapping == r.Name && f.Code == flushstate.CodeFieldName
+	})
+	isWarning := plan.Stay >= manyEntries && 2*plan.StayLikeID > plan.Stay
+	if hasMatched || isExplained && !isWarning {
+		return
+	}
+
+	example := plan.Staying[0]
+	finding := flushstate.Finding{
+		Code:      flushstate.CodeNothingFits,
+		IsWarning: isWarning,
+		Problem:   fmt.Sprintf("the mapping ignores every examined entry, as in %s: %s", value.Show(example.Key), example.Reason),
+		Remedy:    "check its patterns and field names",
+	}
+	if isWarning {
+		finding.Remedy = adviseOnIgnored(r)
+	}
+	d.add(r, flushstate.KindUnwritten, finding)
+}
+
+// adviseOnIgnored returns the remedy for a warning that nothing matches a mapping.
+func adviseOnIgnored(r *route.Route) string {
+	advice := "check its patterns, types and field names; if it is just idle, "
+	if !r.Mapper.Keys.IsFixed() {
+		advice += "list the unrelated keys under except, or "
+	}
+	return advice + adviseIgnoring(flushstate.CodeNothingFits, r, "")
+}
+
+// othersInsertInto reports whether another mapping of the job may insert rows into r's table.
+func (d *Diagnosis) othersInsertInto(r *route.Route) bool {
+	return slices.ContainsFunc(d.Job.Routes, func(other *route.Route) bool {
+		return other != r && other.MayInsertInto(r.Table.Name)
+	})
 }

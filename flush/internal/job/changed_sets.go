@@ -32,6 +32,17 @@ func (j *Job) WalkChangedSet(ctx context.Context, set string, visit func(Changed
 	})
 }
 
+// PeekChangedSet returns the Redis type of a changed set, or "" if it doesn't exist, and its first page. It needs only
+// the permissions of WalkChangedSet.
+func (j *Job) PeekChangedSet(ctx context.Context, set string) (keyType string, first ChangedSetPage, err error) {
+	reader := source.ItemReader{Type: rows.Set, Keys: []string{set}}
+	pages, err := reader.NextPages(ctx, j.Redis)
+	if err != nil {
+		return "", ChangedSetPage{}, err
+	}
+	return pages[0].Type, j.resolveMembers(set, &pages[0]), nil
+}
+
 // resolveMembers finds the Redis keys that the members in a page of a changed set identify.
 func (j *Job) resolveMembers(set string, page *source.ItemPage) ChangedSetPage {
 	var resolved ChangedSetPage

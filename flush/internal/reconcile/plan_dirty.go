@@ -93,7 +93,7 @@ func (p *planner) reportDirtyProgress() {
 // planChangedSet plans the keys in a mapping's Changed set, as if they were marked. To count no key twice, it skips
 // those that really are marked, and any mapping whose keys planWalked finds by searching the keyspace.
 func (p *planner) planChangedSet(ctx context.Context, r *route.Route) error {
-	if !r.HasChangedSet() || isWalked(r) {
+	if !r.HasChangedSet() || IsWalked(r) {
 		return nil
 	}
 	err := p.Job.WalkChangedSet(ctx, r.ChangedSet, func(page job.ChangedSetPage) error {

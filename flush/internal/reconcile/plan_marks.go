@@ -39,7 +39,7 @@ func (g *markGroups) add(r *route.Route, mark ledger.Mark) {
 	case mark.IsDelete() && r.OwnsRows:
 		// All of the key's rows are deleted. A walk wouldn't find the key, so it can't be left to planWalked.
 		g.wholeKeys = append(g.wholeKeys, mark)
-	case isWalked(r):
+	case IsWalked(r):
 		g.walkedCount++
 	case r.IsPaged:
 		g.pagedKeys[r] = append(g.pagedKeys[r], mark.Key)

@@ -44,7 +44,9 @@ type TablePlan struct {
 	HasMore   bool  // PlanOptions.Keys left some entries unexamined
 	Problem   error // why the mapping can't write
 
-	SomeKeys []string // the first Redis keys that the keyspace walk has found
+	SomeKeys   []string     // the first Redis keys that the keyspace walk has found
+	Cells      []CellCounts // for each column of a row; nil if no row was planned
+	StayLikeID int          // counted in Stay, but seem meant for the mapping; see rows.Mapper.IsNearMiss
 
 	parkCauses map[string]parkCause // by the column at fault, or "" if there is none
 
@@ -59,6 +61,7 @@ type parkCause struct {
 
 // clone returns a copy that counting further entries doesn't change.
 func (t TablePlan) clone() TablePlan {
+	t.Cells = slices.Clone(t.Cells)
 	t.parkCauses = maps.Clone(t.parkCauses)
 	return t
 }

@@ -113,6 +113,7 @@ func (p *planner) parkAmbiguous(
 
 // planChange counts what a pass would do with one change, given the rows that the database has for it.
 func (p *planner) planChange(change *batch.Change, stored [][]any) {
+	p.countCells(change, stored)
 	switch {
 	case change.Route.IsCustom():
 		// The effect of custom SQL is unknown, so the plan only counts how often it would run.

@@ -14,8 +14,8 @@ import (
 // If it is the worker that detects a mapping's changes, the dirty set lacks those that it hasn't noticed yet. To
 // include them, a plan walks the keyspace with SCAN, and previews every Redis key of the mapping.
 
-// isWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
-func isWalked(r *route.Route) bool {
+// IsWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
+func IsWalked(r *route.Route) bool {
 	switch {
 	case r.Follow:
 		// Change capture marks nothing unless a worker is running.
@@ -34,7 +34,7 @@ func isWalked(r *route.Route) bool {
 // planWalked plans all keys of the walked mappings, and counts the keys that match no mapping.
 func (p *planner) planWalked(ctx context.Context) error {
 	all := p.Job.Routes
-	readers := all.Filter(isWalked).Readers()
+	readers := all.Filter(IsWalked).Readers()
 
 	// Every mapping, walked or not, gets a count of its near misses, such as user:7:x for user:{id}:likes.
 	unmatched := route.NewUnmatchedKeys(all, all)
@@ -148,7 +148,7 @@ func (p *planner) admitEntries(r *route.Route, v *preview) {
 // planPreview adds a preview to the plans of all mappings that share r's Redis keys.
 func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) error {
 	p.countUnwritten(&v.Batch)
-	p.countStaying(v.ignored)
+	p.countStaying(r, v.ignored)
 
 	for _, member := range r.Family {
 		changes := v.changesOf(member)
@@ -163,10 +163,13 @@ func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) e
 }
 
 // countStaying counts the entries that a worker would leave in Redis, and keeps the first ones as examples.
-func (p *planner) countStaying(ignored []batch.Parking) {
+func (p *planner) countStaying(reader *route.Route, ignored []batch.Parking) {
 	for _, entry := range ignored {
 		table := p.tables[entry.Table]
 		table.Stay++
+		if reader.Mapper.IsNearMiss(entry.Mark.Key, entry.Field) {
+			table.StayLikeID++
+		}
 		if len(table.Staying) < p.opts.Changes {
 			example := Staying{Key: entry.Mark.Key, Entry: entry.Field, Reason: entry.Reason}
 			table.Staying = append(table.Staying, example)

@@ -39,7 +39,7 @@ func (p *planner) planSurplus(ctx context.Context) error {
 // findSurplusCandidates returns the Redis keys that a worker would check for removed entries.
 func (p *planner) findSurplusCandidates(ctx context.Context, r *route.Route) ([]string, error) {
 	dirty := p.surplusCandidates[r.Reader()]
-	if !isWalked(r) {
+	if !IsWalked(r) {
 		return lists.Distinct(dirty), nil
 	}
 

@@ -209,10 +209,14 @@ func checkKeys(f *Facts) []Finding {
 			continue // a worker may be about to start
 		}
 
-		findings = append(findings, problem(Warning, fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)", o.Job, plural(o.Changes, "pending change", "pending changes"), formatDuration(o.Since)),
-			"changes accumulate in Redis memory instead of reaching the database",
-			"start a worker with the job's config file; if the job is obsolete, delete the Redis keys that start with "+strings.TrimSuffix(f.Required.Keys[0], "*")+"flush:{"+o.Job+"}:",
-			f.CommandBuilder.Line("flush", "run", "-f", "FILE"))...)
+		findings = append(findings, Finding{
+			Level:            Note, // only a deploy can start a worker
+			What:             fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)", o.Job, plural(o.Changes, "pending change", "pending changes"), formatDuration(o.Since)),
+			Why:              "changes accumulate in Redis memory instead of reaching the database",
+			Fix:              "start a worker with the job's config file; if the job is obsolete, delete the Redis keys that start with " + strings.TrimSuffix(f.Required.Keys[0], "*") + "flush:{" + o.Job + "}:",
+			Commands:         []string{f.CommandBuilder.Line("flush", "run", "-f", "FILE")},
+			failsHealthCheck: true,
+		})
 	}
 
 	counters := k.counters()

@@ -67,9 +67,14 @@ func (job *FlushJob) listUnverified() (names Sample) {
 	}
 
 	for _, found := range job.Findings {
+		name := cmp.Or(found.Mapping, job.Name)
+		if slices.Contains(names.Names, name) {
+			continue
+		}
+
 		switch found.Kind {
-		case flushstate.KindNoKeys, flushstate.KindUnwritten, flushstate.KindIncomplete:
-			names.add(cmp.Or(found.Mapping, job.Name))
+		case flushstate.KindNoKeys, flushstate.KindUnmarked, flushstate.KindUnwritten, flushstate.KindIncomplete:
+			names.add(name)
 		}
 	}
 

@@ -93,7 +93,22 @@ func TestDoctorAcceptsCrontabWithoutJobs(t *testing.T) {
 	assert.NotContains(t, fmt.Sprint(report), "no scheduler")
 }
 
-func TestDoctorWarnsOfParkedEntries(t *testing.T) {
+func TestStrictDoctorPassesAfterFailedRun(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--appendonly", "yes"))
+	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), ignoreBusyHost}
+	file := clitest.WriteFile(t, "s.yaml", "schedule: s\njobs: [{name: report, every: 24h, shell: exit 1}]\n")
+	startScheduler(t, env, "-f", file)
+	clitest.RunWithEnv(t, env, "schedule", "trigger", "report", "--wait", "-f", file).Assert(t, cli.ExitFailed, "", "")
+
+	result := clitest.RunWithEnv(t, env, "doctor", "--strict", "-f", file)
+
+	result.Assert(t, cli.ExitOK, "RUN FAILED", "")
+	_, verdict, _ := strings.Cut(result.Stdout, "\nverdict")
+	assert.Contains(t, verdict, "the health check fails")
+}
+
+func TestDoctorNotesParkedEntries(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings("")
 	env.Server.Do(t, "RPUSH", "log", "not JSON")
@@ -102,7 +117,7 @@ func TestDoctorWarnsOfParkedEntries(t *testing.T) {
 
 	report := diagnose(t, cli.ExitOK, "-f", env.File, "--redis", env.Server.URL())
 
-	assertFinding(t, report, "status", doctor.Warning, "lockkeeper flush parked ls -f ")
+	assertFinding(t, report, "status", doctor.Note, "lockkeeper flush parked ls -f ")
 	assertFinding(t, report, "standby", doctor.Note, "only one worker is running players")
 }
 
@@ -124,7 +139,8 @@ WITH RECURSIVE ids(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM ids WHERE i < 20)
 
 	report := diagnoseWithEnv(t, env, cli.ExitOK, "-f", file)
 
-	assertFinding(t, report, "status", doctor.Warning, "lockkeeper flush status -f ")
+	assertFinding(t, report, "status", doctor.Note, "lockkeeper flush status -f ")
+	assertFinding(t, report, "job", doctor.Warning, "a worker would pause this mapping")
 	assert.NotContains(t, fmt.Sprint(report), "resume --table")
 }
 

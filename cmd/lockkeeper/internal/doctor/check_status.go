@@ -7,7 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
-// checkStatus repeats what flush status or schedule ls reports. States that fail a health check are warnings.
+// checkStatus repeats what flush status or schedule ls reports. Its states are notes, because they describe what has
+// happened, and the deploy that doctor gates may be the fix. The exception is a halt, which no deploy ends. checkJob
+// warns of the states that the config file itself causes.
 func checkStatus(f *Facts) []Finding {
 	var findings []Finding
 	switch job, schedule := f.FlushJob, f.Schedule; {
@@ -62,12 +64,17 @@ func describeStates(name string, states []monitor.State) (findings []Finding) {
 		}
 
 		finding := Finding{
-			Level: warningIf(state.Fails),
+			Level: Note,
 			What:  name + ": " + state.Headline(),
 			Fix:   strings.TrimSuffix(state.Do.Advice, ":"),
 		}
 		if state.Fails {
 			finding.Why = "the health check fails until this is resolved"
+			finding.failsHealthCheck = true
+		}
+
+		if state.IsHalt {
+			finding.Level = Serious
 		}
 
 		if state.Do.Command != "" {

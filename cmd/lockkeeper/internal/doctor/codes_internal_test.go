@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -10,6 +11,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
+
+// assertCodes checks that --ignore takes the code of each warning, and that no other finding has one.
+func assertCodes(t *testing.T, r *Report) {
+	t.Helper()
+	for _, f := range r.Findings {
+		if f.Level == Warning {
+			assert.NoError(t, f.Code.validate(), f)
+		} else {
+			assert.Equal(t, f.Code, "", f)
+		}
+	}
+}
+
+func TestChecksCreateNoWarningWithoutCode(t *testing.T) {
+	t.Parallel()
+	paths, err := filepath.Glob("check*.go")
+	require.NoError(t, err)
+
+	for _, path := range paths {
+		source, err := os.ReadFile(path)
+		require.NoError(t, err)
+		assert.False(t, strings.Contains(string(source), "problem(Warning"), path, "must call warning instead")
+	}
+}
 
 func TestCodeNamesAreUnique(t *testing.T) {
 	t.Parallel()

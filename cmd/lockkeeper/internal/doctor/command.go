@@ -52,7 +52,9 @@ not allowed to check, such as the settings of a managed service.
 For the list of checks, see docs/operations/redis.md#doctor.
 
 Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis is unreachable.
-With --strict, warnings also exit with 1, unless you accept them with --ignore. Notes never do.`,
+With --strict, warnings also exit with 1, unless you accept them with --ignore. Notes never do.
+Failed runs, parked entries and lag are notes, because a deploy may fix them; alert on them with
+lockkeeper status --check. For the warning codes, see docs/reference/doctor.md.`,
 		Example: `  lockkeeper doctor
   lockkeeper doctor --redis rediss://redis.example.com:6380 --ttl 3s
   lockkeeper doctor -f players.yaml            # a flush job

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -66,6 +68,30 @@ func TestVerdictNamesWhatWasNotVerified(t *testing.T) {
 			report := &Report{Verdict: Note, unverified: job.listUnverified()}
 
 			assert.Contains(t, report.verdict(), tt.want)
+		})
+	}
+}
+
+func TestVerdictSaysThatTheHealthCheckFails(t *testing.T) {
+	t.Parallel()
+	backlog := func(f *Facts) {
+		f.Keys.UnattendedJobs = []UnattendedJob{{Job: "players", Changes: 2, Since: time.Hour}}
+	}
+	for _, tt := range []struct {
+		name  string
+		setup func(*Facts)
+	}{
+		{name: "backlog without a worker", setup: backlog},
+		{name: "beside a warning", setup: func(f *Facts) { backlog(f); f.Config["tcp-keepalive"] = "0" }},
+		{name: "lag", setup: func(f *Facts) {
+			addFlushJob(f).Status.States = []monitor.State{{Name: monitor.StateBehind, Fails: true}}
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			facts := healthy()
+			tt.setup(facts)
+
+			assert.Contains(t, Diagnose(facts).verdict(), "the health check fails")
 		})
 	}
 }

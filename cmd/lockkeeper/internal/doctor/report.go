@@ -33,7 +33,8 @@ type Finding struct {
 	Code       Code `json:"code,omitempty"`     // empty unless the finding is a warning, or an accepted one
 	IsAccepted bool `json:"accepted,omitempty"` // --ignore has turned this warning into a note
 
-	brief string // printed after the name of a passing check in the text report
+	brief            string // printed after the name of a passing check in the text report
+	failsHealthCheck bool   // it repeats a state for which status --check fails
 }
 
 // A Report holds the findings of all checks. Its JSON encoding is a public interface.

@@ -97,6 +97,23 @@ func TestPlanSaysThatItOmitsUnscannedKeys(t *testing.T) {
 	}
 }
 
+func TestPlanSummaryMentionsPause(t *testing.T) {
+	t.Parallel()
+	fixture := articleApp.install(t, storetest.NewDatabase(t, "SQLite"))
+	const job = `{job: f, mappings: [{keys: "article:{id}", follow: true, table: articles, write: update,
+  key: {id: int64}, columns: {title: {type: text, field: FIELD}}}]}`
+	before := clitest.WriteFile(t, "before.yaml", strings.Replace(job, "FIELD", "title", 1))
+	after := clitest.WriteFile(t, "after.yaml", strings.Replace(job, "FIELD", "headline", 1))
+	clitest.Start(t, fixture.env, "flush", "run", "--migrate", "-f", before).WaitForLog("term began")
+	fixture.flush("drain", "-f", before).Assert(t, cli.ExitOK, "", "")
+
+	result := fixture.flush("plan", "-f", after)
+
+	summary, rest, _ := strings.Cut(result.Stdout, "\n")
+	assert.Contains(t, summary, "but a worker would pause 1 mapping")
+	assert.Contains(t, rest, "WARNING: a worker with this config file will pause the mapping articles")
+}
+
 func TestCheckReportsVariableInDatabaseURL(t *testing.T) {
 	t.Parallel()
 	for url, code := range map[string]int{

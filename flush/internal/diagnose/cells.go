@@ -1,0 +1,132 @@
+package diagnose
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
+
+// checkTimeUnits reports the columns whose planned times suggest a wrong unit.
+func (d *Diagnosis) checkTimeUnits(r *route.Route, plan *reconcile.TablePlan) {
+	for i, counts := range plan.Cells {
+		if counts.EarlyTimes == 0 || counts.LaterTimes > 0 {
+			continue
+		}
+		column := r.Mapper.Column(i).Name
+		d.add(r, flushstate.KindData, flushstate.Finding{
+			Code:      flushstate.CodeTimeUnit,
+			Column:    column,
+			IsWarning: counts.EarlyTimes >= manyEntries,
+			Problem:   fmt.Sprintf("every examined time for the column %q is in January 1970", column),
+			Remedy:    fmt.Sprintf("if they should be recent, set type: timestamp(%s)", counts.LikelyUnit),
+		})
+	}
+}
+
+// checkMissingFields reports the fields that no planned entry has, if their columns would reject that or lose values.
+func (d *Diagnosis) checkMissingFields(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) error {
+	if r.IsCustom() || plan.Problem != nil || !slices.ContainsFunc(plan.Cells, isAlwaysMissing) {
+		return nil
+	}
+	rules, err := d.Sink.Tables.ReadNullRules(ctx, d.Sink.DB, r.Table)
+	if err != nil {
+		return err
+	}
+
+	for i, counts := range plan.Cells {
+		column := r.Mapper.Column(i)
+		if !isAlwaysMissing(counts) || column.Now != nil {
+			continue
+		}
+		field := missingField{
+			route:          r,
+			column:         column,
+			counts:         counts,
+			rules:          rules[column.Name],
+			hasRun:         d.History.HasSameRows(r),
+			hasOtherSource: d.othersInsertInto(r),
+		}
+		finding, found := field.describe()
+		if found {
+			d.add(r, flushstate.KindData, finding)
+		}
+	}
+	return nil
+}
+
+func isAlwaysMissing(counts reconcile.CellCounts) bool {
+	return counts.Present == 0 && counts.Nulls+counts.Omitted > 0
+}
+
+// A missingField is the field of a column for which no planned entry has a value.
+type missingField struct {
+	route  *route.Route
+	column *rows.Column
+	counts reconcile.CellCounts
+	rules  dialect.NullRules
+
+	hasRun         bool // the stored rows come from this mapping, so the field has been removed since
+	hasOtherSource bool // another mapping may insert the rows first
+}
+
+// describe returns the finding about the field, unless its absence is harmless.
+func (f missingField) describe() (finding flushstate.Finding, found bool) {
+	rejected := f.counts.Nulls
+	if !f.rules.HasDefault && !f.hasOtherSource {
+		rejected += f.counts.Omitted
+	}
+
+	switch {
+	case f.rules.IsNotNull && rejected > 0:
+		finding = f.describeRejection(rejected)
+	case f.counts.Erased >= manyEntries, f.counts.Erased > 0 && !f.hasRun:
+		finding = f.describeErasure()
+	default:
+		return finding, false
+	}
+
+	// An application that reports its changes may do so only once a key is complete.
+	reader := f.route.Reader()
+	if reader.NeedsMarks() || reader.HasChangedSet() {
+		finding.IsWarning = false
+	}
+	finding.Column = f.column.Name
+	finding.Problem = fmt.Sprintf("no examined entry has a value in the field %q", f.column.Field)
+	return finding, true
+}
+
+func (f missingField) describeRejection(rejected int) flushstate.Finding {
+	finding := flushstate.Finding{
+		Code:        flushstate.CodeNotNull,
+		IsWarning:   rejected >= manyEntries && !f.rules.MayBeFilled,
+		Consequence: fmt.Sprintf("the NOT NULL column %q would reject their rows", f.column.Name),
+		Remedy:      "set the column's field to the name in Redis, or give it a default in the mapping (default: now for a time)",
+	}
+	if f.rules.MayBeFilled {
+		finding.Consequence += ", unless the database supplies a value"
+	}
+	return finding
+}
+
+func (f missingField) describeErasure() flushstate.Finding {
+	finding := flushstate.Finding{
+		Code:        flushstate.CodeErased,
+		IsWarning:   f.counts.Erased >= manyEntries && !f.hasRun && !f.rules.MayBeRestored,
+		Consequence: fmt.Sprintf("NULL would replace the stored values of the column %q", f.column.Name),
+		Remedy:      "unless that is intended, set the column's field to the name in Redis, or set absent: keep",
+	}
+	if f.rules.MayBeRestored {
+		finding.Consequence += ", unless a trigger keeps them"
+	}
+	if finding.IsWarning {
+		finding.Remedy = "set the column's field to the name in Redis, or set absent: keep; to clear the column, " +
+			adviseIgnoring(finding.Code, f.route, f.column.Name)
+	}
+	return finding
+}
