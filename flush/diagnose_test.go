@@ -352,18 +352,21 @@ func TestSecondMappingOfTableCausesNoWarningAboutTheFirst(t *testing.T) {
 
 func TestRenamedMappingHasStillMatched(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ name, leftovers string }{
-		{name: "no keys"},
-		{name: "only ignored keys", leftovers: "INCR v:2026-w#"},
+	for _, tt := range []struct {
+		name               string
+		mapping            flush.Mapping
+		flushed, afterward string
+	}{
+		{name: "all consumed", mapping: addToArticles("v:{id}", "views"), flushed: "INCR v:#"},
+		{name: "only ignored keys", mapping: addToArticles("v:{id}", "views"), flushed: "INCR v:#", afterward: "INCR v:2026-w#"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			views := addToArticles("v:{id}", "views")
-			env := flushtest.NewEnv(t, flushtest.StartRedis(t), views)
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
 			createArticles(env)
-			env.Do("INCR", "v:1")
+			sendForEachID(env, tt.flushed)
 			env.ScanAndPass(env.NewSession())
-			sendForEachID(env, tt.leftovers)
-			env.EditMappings(views, addToArticles("l:{id}", "likes"))
+			sendForEachID(env, tt.afterward)
+			env.EditMappings(tt.mapping, addToArticles("l:{id}", "likes"))
 
 			env.StartWorker("second", env.Sink, nil)
 			env.WaitForStatus("both are scanned", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) == 2 })
@@ -373,6 +376,24 @@ func TestRenamedMappingHasStillMatched(t *testing.T) {
 			assert.False(t, status.Members[0].Scans[0].NothingFits)
 		})
 	}
+}
+
+func TestRenamedMappingHasStillWrittenRows(t *testing.T) {
+	t.Parallel()
+	const keys = 500 // enough for the worker to record that the mapping works
+	copying := copyToArticles("views int64")
+	copying.Write = flush.Upsert
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), copying)
+	createArticles(env)
+	env.DoMany(keys, func(i int) []any { return []any{"HSET", fmt.Sprint("a:", i), "views", 1001} })
+	env.ScanAndPass(env.NewSession())
+	env.DoMany(keys, func(i int) []any { return []any{"DEL", fmt.Sprint("a:", i)} })
+	env.EditMappings(copying, addToArticles("l:{id}", "likes"))
+
+	env.StartWorker("second", env.Sink, nil)
+	env.WaitForStatus("both are scanned", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) == 2 })
+
+	assert.SliceEqual(t, env.ReadStatus().NeverMatched, []string{"article:2"})
 }
 
 func TestExpiryRemedyCoversDecreasingCounters(t *testing.T) {

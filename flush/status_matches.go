@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -26,11 +27,19 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 		}
 		if m.Take {
 			names = append(names, m.Name)
-		} else if !control.WasEverProved(m.Name) {
+		} else if !e.hasWrittenRows(control, m.Name) {
 			copying = append(copying, m)
 		}
 	}
 	return append(names, e.findUntraced(ctx, s, copying)...)
+}
+
+// hasWrittenRows reports whether a mapping has ever written rows. If the engine has the mapping, that includes the rows
+// written under a former name.
+func (e *Engine) hasWrittenRows(control ledger.Control, mapping string) bool {
+	return control.WasEverProved(mapping) || slices.ContainsFunc(e.job.Routes, func(r *route.Route) bool {
+		return r.Name == mapping && control.IsAnyProved(r.Hash)
+	})
 }
 
 func hasEmptyScan(scans []ScanResult, mapping string) bool {

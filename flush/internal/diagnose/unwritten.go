@@ -90,7 +90,7 @@ func (d *Diagnosis) hasOnlyInvalidKeys(r *route.Route) bool {
 
 // reportIgnored reports a mapping that ignores all its entries. An idle one does too if they belong to something else.
 func (d *Diagnosis) reportIgnored(r *route.Route, plan *reconcile.TablePlan) {
-	hasMatched := d.Control.HasAnyMatched(r.Reader().Patterns) || d.Control.IsProved(d.History.NameOf(r), r.Hash)
+	hasMatched := d.Control.HasAnyMatched(r.Reader().Patterns) || d.Control.IsAnyProved(r.Hash)
 	isExplained := slices.ContainsFunc(d.Findings, func(f flushstate.Finding) bool {
 		return f.IsWarning && f.Mapping == r.Name && f.Code == flushstate.CodeFieldName
 	})
