@@ -104,6 +104,8 @@ func diagnoseJob(j *config.Command, now time.Time) (findings []Finding) {
 	}
 
 	add(findShellOperator(j.Args, `replace "run" with "shell", and write the command as one string`))
+	add(findHiddenFailure(j))
+	add(findPingFlood(j, now))
 	if name := j.Semaphore.Name; name != "" && runsWithLock(j.Args, name) {
 		add(&Finding{
 			Code:        CodeNestedLock,

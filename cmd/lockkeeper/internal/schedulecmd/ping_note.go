@@ -24,7 +24,6 @@ func findPingFlood(j *config.Command, now time.Time) *Finding {
 	}
 
 	return &Finding{
-		Job:         j.Name,
 		Problem:     "the job can send more than 5 pings a minute (2 per run)",
 		Consequence: "healthchecks.io may ignore some or block this host",
 		Remedy:      "if your service has that limit, leave at least " + minPingInterval.String() + " between runs",

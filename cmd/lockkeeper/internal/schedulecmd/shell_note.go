@@ -17,7 +17,6 @@ func findHiddenFailure(j *config.Command) *Finding {
 	}
 
 	return &Finding{
-		Job:         j.Name,
 		Problem:     "the shell block has several commands",
 		Consequence: "the run fails only if the last one does",
 		Remedy:      `to stop at the first failure, begin it with "set -e"`,
