@@ -52,7 +52,7 @@ func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 type acquireMode struct {
 	waits            bool         // Acquire or Do, not Try
 	isReleasedByCall bool         // the call releases the lease itself, even during Close
-	defersMaxHold    bool         // WithMaxHold doesn't start counting until Lease.startMaxHold
+	defersMaxHold    bool         // the hold limit doesn't start counting until Lease.startMaxHold
 	needsConfirming  bool         // the caller gets the lease only after Lease.confirm
 	until            core.Instant // the deadline for Try, and for any call's replica confirmation
 
@@ -450,16 +450,16 @@ func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	*l = Lease{lock: a.lock, hold: h, isReleasedByCall: a.mode.isReleasedByCall, wasContended: wasContended, turn: h.core.Turns(), began: now}
 	l.isUnconfirmed = a.mode.needsConfirming
 	l.fence.Store(h.core.Fence())
-	longest := a.lock.maxHold
+	limit := a.lock.holdLimit()
 	if a.mode.defersMaxHold {
-		longest = 0
+		limit = core.HoldLimit{}
 	}
 
 	if h.current == nil { // this is the first turn, so the watchdog does not know the hold yet
-		h.core.Lease.SetMaxHold(now, longest)
+		h.core.Lease.SetMaxHold(now, limit)
 		c.watchdog.Track(&h.core.Lease)
 	} else {
-		c.watchdog.SetMaxHold(&h.core.Lease, now, longest)
+		c.watchdog.SetMaxHold(&h.core.Lease, now, limit)
 	}
 
 	h.current = l

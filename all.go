@@ -28,8 +28,8 @@ import (
 // by c, which may differ in kind, options and hash slot. If a name appears twice, the most exclusive lock is used.
 //
 // The combined lease ends as soon as any individual lease does. Use [Lease.Of] to get an individual lease and its
-// fencing token. The shortest [WithMaxWait] limits the entire wait, and each [WithMaxHold] limit starts when the last
-// lock is acquired.
+// fencing token. The shortest [WithMaxWait] limits the entire wait, and each [WithMaxHold] or [WithExpiry] limit starts
+// when the last lock is acquired. Either all the locks have WithExpiry, or none.
 //
 // If all the locks are free and have no waiters, acquiring and releasing them takes one request each. This requires a
 // single server or a common hash tag, and locks that don't wait for replicas.
@@ -55,6 +55,8 @@ func (c *Client) All(locks ...*Lock) *Lock {
 			all.maxWait = l.maxWait
 		}
 	}
+
+	all.fail(checkExpiryOfAll(all.parts))
 
 	// Sort duplicate names by exclusivity, so that CompactFunc keeps the most exclusive lock.
 	slices.SortStableFunc(all.parts, func(a, b *Lock) int {
@@ -212,7 +214,7 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 	c.barriers.await(ctx, c.clock, keys[0], until)
 }
 
-// combineParts returns the multi-lock lease, and starts each part's WithMaxHold limit.
+// combineParts returns the multi-lock lease, and starts each part's hold limit.
 func (l *Lock) combineParts(parts []*Lease) *Lease {
 	whole := &Lease{lock: l, parts: parts}
 	l.c.mu.Lock()

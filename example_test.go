@@ -320,6 +320,37 @@ func ExampleReentrant() {
 	// refunded
 }
 
+// An export has no known duration, but a page that takes more than a minute means that it hangs.
+func ExampleWithExpiry() {
+	ctx := context.Background()
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	export := locks.Mutex("export", lockkeeper.WithExpiry(time.Minute))
+	err = export.Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
+		for page := range 3 {
+			fmt.Println("exported page", page)
+
+			// After ErrUnavailable, the expiry has still moved. If the outage lasts too long, ctx is canceled.
+			err := lease.Extend(ctx, time.Minute)
+			if err != nil && !errors.Is(err, lockkeeper.ErrUnavailable) {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// exported page 0
+	// exported page 1
+	// exported page 2
+}
+
 // A web server locks a video and queues a job. The video stays locked until a worker has finished the job.
 func ExampleLease_Pass() {
 	ctx, server := context.Background(), lockkeepertest.NewMemory()

@@ -81,12 +81,15 @@ func (l *Lease) Owner() string {
 // Fence returns the lease's fencing token, which is higher than that of every earlier holder of the lock. Only
 // [Lease.RaiseFence] changes it. For a multi-lock, Fence returns the invalid token 0, because tokens of different
 // locks are not comparable; use [Lease.Of].
-func (l *Lease) Fence() Fence {
+func (l *Lease) Fence() Fence { return Fence(l.outermost().fence.Load()) }
+
+// outermost returns the lease that acquired the lock: l itself, unless it belongs to a reentrant call.
+func (l *Lease) outermost() *Lease {
 	for l.outer != nil {
 		l = l.outer
 	}
 
-	return Fence(l.fence.Load())
+	return l
 }
 
 // Slot returns the lease's semaphore slot, from 0 to n-1. Concurrent holders never share a slot, and fencing tokens
@@ -126,8 +129,8 @@ func (l *Lease) Of(name string) *Lease {
 	return l.parts[i]
 }
 
-// Deadline returns the time at which the lease ends unless it is renewed. The Redis key outlives it by at least the
-// safety margin.
+// Deadline returns the time at which the lease ends unless it is renewed, or the end of its [WithMaxHold] or
+// [WithExpiry] limit if that is sooner. The Redis key outlives it by at least the safety margin.
 func (l *Lease) Deadline() time.Time {
 	c := l.lock.c
 	c.mu.Lock()
@@ -244,8 +247,7 @@ func (l *Lease) errAt(now core.Instant, hooks hookMode) error {
 	c.mu.Lock()
 	h := l.hold
 	end := h.core.Lease.End()
-	isValid := end == core.NotEnded && now < h.core.Lease.Until()
-	if c.closed && (isValid || end == core.Untracked) { // closing is not a loss
+	if c.closed && (h.core.Lease.IsValid(now) || end == core.Untracked) { // closing is not a loss
 		c.mu.Unlock()
 		return l.finish(ErrClosed, hooks)
 	}
@@ -369,6 +371,9 @@ func (l *Lease) lostError(end core.End) error {
 		e.Reason = script.NotOurs
 	case core.MaxHoldReached:
 		e.Reason = fmt.Sprintf("held for %s, the longest time that WithMaxHold allows", l.lock.maxHold)
+		if l.lock.hasExpiry() {
+			e.Reason = "it was not extended before its expiry (WithExpiry)"
+		}
 	default:
 		e.Reason = "no renewal was answered in time"
 		e.Err = l.hold.renewErr
@@ -481,7 +486,7 @@ type hold struct {
 	renewErr  error      // the error of the last renewal, or nil
 
 	backgroundCtx *tasks.Context // carries the current call's context values
-	marginTimer   *time.Timer    // frees the lock after WithMaxHold
+	marginTimer   *time.Timer    // frees the lock after its hold limit
 
 	priority    breaker.Priority // the priority of requests that wait for replicas
 	mayBeRaised bool             // RaiseFence was called, so the server may have a larger fencing token
@@ -524,11 +529,11 @@ func (h *hold) lose(end core.End, now core.Instant, hooks hookMode) {
 	l.loseWithInner(end, hooks)
 }
 
-// startMaxHold starts the WithMaxHold limit for a nested lease, or for one whose call deferred it.
+// startMaxHold starts the hold limit for a nested lease, or for one whose call deferred it.
 func (l *Lease) startMaxHold() {
 	c := l.lock.c
-	longest := l.lock.maxHold
-	if longest == 0 {
+	limit := l.lock.holdLimit()
+	if limit.After == 0 {
 		return
 	}
 
@@ -538,7 +543,7 @@ func (l *Lease) startMaxHold() {
 
 	if l.outer == nil {
 		if validity := &l.hold.core.Lease; validity.End() == core.NotEnded {
-			c.watchdog.SetMaxHold(validity, now, longest)
+			c.watchdog.SetMaxHold(validity, now, limit)
 			c.wakeWatchdogLocked(now)
 		}
 
@@ -547,7 +552,7 @@ func (l *Lease) startMaxHold() {
 
 	done := l.doneLocked()
 	c.tasks.Start(func() {
-		timer := time.NewTimer(longest)
+		timer := time.NewTimer(limit.After)
 		defer timer.Stop()
 
 		select {
@@ -577,7 +582,7 @@ func (l *Lease) endAtMaxHold() {
 	releaseForHolders(ctx, leases...)
 }
 
-// freeAfterMarginLocked frees the lock of a hold that has reached its WithMaxHold, once the work has had the margin to stop.
+// freeAfterMarginLocked frees the lock of a hold that has reached its limit, once the work has had the margin to stop.
 func (h *hold) freeAfterMarginLocked(now core.Instant) {
 	if h.marginTimer != nil {
 		return

@@ -23,6 +23,7 @@ type Lock struct {
 	queueTerms queueTerms       // the arguments for joining the wait queue
 	maxWait    time.Duration
 	maxHold    time.Duration
+	expiry     time.Duration
 	// replicas is the number of replicas that must acknowledge an acquisition.
 	replicas int
 	// failsOnTooFew makes a waiting call return an error if fewer replicas have the lock.
@@ -71,13 +72,14 @@ func (c *Client) prepareLockTemplate() {
 
 // complete sets the fields that follow from the options: the encoded arguments of requests, and obtain.
 func (l *Lock) complete() {
+	l.fail(l.checkExpiryOptions())
 	if l.source == (queueSource{}) { // a ticket needs the whole TTL, to outlast an outage during Adopt
 		l.options.Terms = l.options.Terms.Limited(l.maxHold)
 	}
 
 	terms := l.options.Terms
 	// A handoff uses a short margin, which must not replace one that the caller relies on.
-	l.options.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.Handoff().Margin < terms.Margin
+	l.options.WholeMargin = (l.c.cfg.Margin > 0 || l.holdLimit().After > 0) && terms.Handoff().Margin < terms.Margin
 	if terms != l.c.lockTemplate.options.Terms {
 		l.ttl = lockproto.MillisOf(terms.TTL)
 		l.queueTerms.newcomer = lockproto.NewQueueTerms(terms, l.c.cfg.MaxQueue, l.c.channelPrefix())
@@ -96,6 +98,15 @@ func (l *Lock) complete() {
 	if l.isReentrant {
 		l.obtain = withReentry(l.obtain)
 	}
+}
+
+// holdLimit returns the limit of WithExpiry or WithMaxHold.
+func (l *Lock) holdLimit() core.HoldLimit {
+	if l.hasExpiry() {
+		return core.HoldLimit{After: l.expiry, IsMovable: true}
+	}
+
+	return core.HoldLimit{After: l.maxHold}
 }
 
 // fail keeps the first error.

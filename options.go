@@ -45,7 +45,7 @@ func WithMaxWait(d time.Duration) Option {
 }
 
 // WithMaxHold limits each lease to d, measured from acquisition (of the last lock, in a multi-lock). Zero means no
-// limit.
+// limit. [Lease.Extend] doesn't move this limit; use [WithExpiry] for that.
 //
 // After d, the lease is lost even if Redis is healthy. The work has the safety margin to stop, which is TTL/10 unless
 // Config.Margin is set. The client then releases the lock, whether or not Release was called.
@@ -59,6 +59,23 @@ func WithMaxHold(d time.Duration) Option {
 		}
 
 		l.maxHold = d
+	})
+}
+
+// WithExpiry ends each lease d after acquisition (of the last lock, in a multi-lock), unless the holder moves that
+// expiry with [Lease.Extend]. Use it for work that can hang and has no known duration, and to replace a lock that its
+// holder extends by hand.
+//
+// At the expiry, the lease is lost even if Redis is healthy. As with [WithMaxHold], the work has the safety margin to
+// stop, and the client then releases the lock. Until the expiry, the client renews the lease as usual, so the TTL alone
+// decides how long an outage the lease survives, and how long a crashed holder blocks others.
+//
+// d must be at least 10 ms. A lock can't also have a WithMaxHold limit or be [Reentrant], but a nested call can reenter
+// its lease through a separate, reentrant Lock. In a multi-lock, either all locks have the option or none.
+func WithExpiry(d time.Duration) Option {
+	return option(func(l *Lock) {
+		l.fail(checkExpiry(d))
+		l.expiry = d
 	})
 }
 
@@ -84,8 +101,9 @@ func WithReplicas(n int) Option {
 // Reentrant lets a nested call reuse the lease that its context holds, instead of blocking on it. The context must
 // come from [Lock.Do] or [Lease.Bind] for the same name and client. Otherwise the option has no effect.
 //
-// A nested call does not contact Redis. Its lease inherits the outer lease's fencing token, owner token, slot, TTL
-// and label, and is lost along with it. The lock is held until the outer lease and all nested leases are released.
+// A nested call does not contact Redis. Its lease inherits the outer lease's fencing token, owner token, slot, TTL,
+// expiry and label, and is lost along with it. The lock is held until the outer lease and all nested leases are
+// released.
 //
 // Because goroutines can share a context, nested calls under the same lease run one at a time, unless it holds a
 // shared lock. Each nested call must therefore pass down its own context, from its Do or from Bind after Acquire.

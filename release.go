@@ -100,7 +100,7 @@ func (l *Lease) beginRelease(ctx context.Context, hooks hookMode) release {
 		r.isPassed = isFirst && r.err == nil
 	case end != core.NotEnded && end != core.Untracked:
 		// The lease ends before the key does: free the key for others if it is still there.
-		if end == core.MaxHoldReached { // after WithMaxHold, the key may have most of its TTL left
+		if end == core.MaxHoldReached { // after a hold limit, the key may have most of its TTL left
 			h.startPendingReleaseLocked(ctx, h.core.Unanswered)
 		} else {
 			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Unanswered))

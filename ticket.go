@@ -265,6 +265,7 @@ func (l *Lock) sendPass(ctx context.Context, deadline core.Instant, transfer loc
 // parseTicket returns a ticket's locks as a multi-lock.
 func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 	opts = append(slices.Clip(opts), option(func(l *Lock) {
+		l.fail(l.checkExpiryOptions()) // while Reentrant is still set
 		l.isReentrant = false
 		l.source = ticketSource{}
 	}))

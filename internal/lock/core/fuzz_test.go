@@ -107,9 +107,9 @@ func (s *watchdogSim) step(in *fuzzInput) {
 		}
 	case op == 13:
 		if lease := pick(in, s.leases...); lease.isLive() {
-			maxHold := pick(in, noMaxHold, 5*ms, time.Minute)
-			lease.limit(s.now, maxHold)
-			s.watchdog.SetMaxHold(&lease.actual, s.now, maxHold)
+			limit := pick(in, core.HoldLimit{}, core.HoldLimit{After: 5 * ms}, core.HoldLimit{After: time.Minute}, movable(5*ms), movable(time.Minute))
+			lease.limit(s.now, limit.After)
+			s.watchdog.SetMaxHold(&lease.actual, s.now, limit)
 		}
 	case op == 14:
 		lease := pick(in, s.leases...)
@@ -140,7 +140,7 @@ func (s *watchdogSim) addLease(in *fuzzInput) {
 	s.leases = append(s.leases, lease)
 
 	lease.actual.Holder = lease
-	lease.actual.SetMaxHold(s.now, maxHold)
+	lease.actual.SetMaxHold(s.now, core.HoldLimit{After: maxHold})
 	s.watchdog.Track(&lease.actual)
 }
 

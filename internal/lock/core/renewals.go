@@ -12,7 +12,7 @@ const (
 	NotEnded       End = iota
 	Expired            // validity ended: no renewal was confirmed in time
 	OwnerLost          // the server reported that the key is gone or has another owner
-	MaxHoldReached     // the caller's maximum hold time has elapsed
+	MaxHoldReached     // the turn has reached its HoldLimit
 	Untracked          // released, or closed with its client
 )
 
@@ -25,6 +25,15 @@ const (
 	Unsure          // no reply, or an error: the lease may or may not have been renewed
 )
 
+// A HoldLimit ends a turn although its renewals succeed. The zero value means no limit.
+//
+// Renewals stop at a fixed limit, so that the key doesn't outlive it. They ignore a movable one: the holder may move it at
+// the last moment or during an outage, and then needs the validity that the server has already confirmed.
+type HoldLimit struct {
+	After     time.Duration
+	IsMovable bool
+}
+
 // A LeaseState tracks how long a process may rely on a hold without contacting the server. It belongs to one Watchdog.
 type LeaseState struct {
 	Holder any // the root package's object for this hold
@@ -32,11 +41,12 @@ type LeaseState struct {
 	terms          Terms
 	interval       time.Duration // from the grant to the first renewal
 	confirmedUntil Instant       // the end of validity according to the server's replies
-	maxHoldEnd     Instant       // when the turn reaches its maximum hold time
+	maxHoldEnd     Instant       // when the turn reaches its HoldLimit
 	until          Instant       // the end of validity: the earlier of the two
 	due            Instant       // next renewal; Never while one is in flight
 	failures       int           // consecutive renewals without a usable reply
 	end            End
+	isLimitMovable bool
 	at             int // position in the heap; -1 outside
 }
 
@@ -49,36 +59,48 @@ func NewLeaseState(terms, granted Terms, sent Instant) LeaseState {
 	return l
 }
 
-// SetMaxHold ends this turn's validity within longest, despite renewals. Zero removes the limit.
-func (l *LeaseState) SetMaxHold(now Instant, longest time.Duration) {
-	if l.maxHoldEnd == Never && longest == 0 {
-		return
-	}
-
-	l.maxHoldEnd = Never
-	if longest > 0 {
-		l.maxHoldEnd = now.Add(longest)
+// SetMaxHold replaces the turn's limit with one that counts from now.
+func (l *LeaseState) SetMaxHold(now Instant, limit HoldLimit) {
+	hadFixedLimit := l.fixedEnd() != Never
+	l.maxHoldEnd, l.isLimitMovable = Never, limit.IsMovable
+	if limit.After > 0 {
+		l.maxHoldEnd = now.Add(limit.After)
 	}
 
 	l.until = min(l.confirmedUntil, l.maxHoldEnd)
 	switch {
-	case l.until == l.maxHoldEnd:
+	case l.until == l.fixedEnd():
 		l.due = Never // a renewal can't extend the validity
-	case l.due == Never:
+	case l.due == Never && hadFixedLimit: // which may have stopped the renewals
 		l.due = now
 	}
 }
 
-// Until returns when validity ends unless a renewal succeeds.
+// fixedEnd returns the end of the turn's limit if that can't be moved, or else Never.
+func (l *LeaseState) fixedEnd() Instant {
+	if l.isLimitMovable {
+		return Never
+	}
+
+	return l.maxHoldEnd
+}
+
+// Until returns when validity ends unless a renewal succeeds or the limit is moved.
 func (l *LeaseState) Until() Instant { return l.until }
+
+// RenewBy returns when it is too late for a renewal. That is Until, except that a movable limit doesn't count.
+func (l *LeaseState) RenewBy() Instant { return min(l.confirmedUntil, l.fixedEnd()) }
+
+// IsValid reports whether the process may rely on the lease at now.
+func (l *LeaseState) IsValid(now Instant) bool { return l.end == NotEnded && now < l.until }
 
 // Terms returns the terms of the lease.
 func (l *LeaseState) Terms() Terms { return l.terms }
 
-// RenewalTerms returns the terms for a renewal sent now. They keep the key no longer than the turn's limit plus the
+// RenewalTerms returns the terms for a renewal sent now. They keep the key no longer than a fixed limit plus the
 // margin with which the turn began. marginOf returns the margin that a TTL needs.
 func (l *LeaseState) RenewalTerms(now Instant, margin time.Duration, marginOf func(ttl time.Duration) time.Duration) Terms {
-	left := max(l.maxHoldEnd.Sub(now), 0)
+	left := max(l.fixedEnd().Sub(now), 0)
 	if left >= l.terms.TTL-margin {
 		return l.terms
 	}
@@ -99,26 +121,31 @@ func (l *LeaseState) LastRenewalFailed() bool { return l.failures > 0 }
 func (l *LeaseState) End() End { return l.end }
 
 // Deadline returns when a renewal sent now times out: early enough for a retry on another connection, and never after
-// validity ends. With a long TTL, retries get more time, in case the server is slow.
+// RenewBy. With a long TTL, retries get more time, in case the server is slow.
 func (l *LeaseState) Deadline(now Instant) Instant {
-	return l.DeadlineWithin(now, backoff(l.failures, RenewTimeout(timeoutTTLCap), MaxRetry))
+	return l.deadline(now, backoff(l.failures, RenewTimeout(timeoutTTLCap), MaxRetry), l.RenewBy())
 }
 
-// DeadlineWithin is like Deadline, with the timeout capped at longest regardless of the TTL.
+// DeadlineWithin is like Deadline, for a request that a caller waits for. The timeout is capped at longest regardless of
+// the TTL, and ends with the validity.
 func (l *LeaseState) DeadlineWithin(now Instant, longest time.Duration) Instant {
+	return l.deadline(now, longest, l.until)
+}
+
+func (l *LeaseState) deadline(now Instant, longest time.Duration, latest Instant) Instant {
 	wait := min(longest, RenewTimeout(l.terms.TTL))
-	left := l.until.Sub(now)
+	left := latest.Sub(now)
 	if left > wait {
 		wait = min(wait, left/2)
 	}
 
-	return min(l.until, now.Add(max(wait, 5*time.Millisecond)))
+	return min(latest, now.Add(max(wait, 5*time.Millisecond)))
 }
 
 // nextRenewal is a third of the TTL after the last success, or slightly earlier, so that two more attempts fit. A
 // renewal that can no longer extend the validity is skipped.
 func (l *LeaseState) nextRenewal(asked Terms, sent Instant, early float64) Instant {
-	if l.until == l.maxHoldEnd {
+	if l.until == l.fixedEnd() {
 		return Never
 	}
 
@@ -175,8 +202,8 @@ func (w *Watchdog) Track(l *LeaseState) {
 }
 
 // SetMaxHold is [LeaseState.SetMaxHold] for a tracked lease.
-func (w *Watchdog) SetMaxHold(l *LeaseState, now Instant, longest time.Duration) {
-	l.SetMaxHold(now, longest)
+func (w *Watchdog) SetMaxHold(l *LeaseState, now Instant, limit HoldLimit) {
+	l.SetMaxHold(now, limit)
 	w.leases.fix(l.at)
 }
 
@@ -313,7 +340,7 @@ func (w *Watchdog) Renewal(l *LeaseState, asked Terms, sent, now Instant, outcom
 		l.until = min(l.confirmedUntil, l.maxHoldEnd)
 		l.due = max(l.nextRenewal(asked, sent, early*w.spread()), now)
 	default:
-		pause := renewRetryPause(l.terms.TTL, l.until.Sub(now), l.failures)
+		pause := renewRetryPause(l.terms.TTL, l.RenewBy().Sub(now), l.failures)
 		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // waiting for the reply counts as backoff
 		l.failures++
 	}

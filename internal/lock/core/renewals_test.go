@@ -18,7 +18,7 @@ const (
 // newLease returns the lease for a request that was sent at that time.
 func newLease(terms core.Terms, sent core.Instant, maxHold time.Duration) *core.LeaseState {
 	lease := core.NewLeaseState(terms, terms, sent)
-	lease.SetMaxHold(sent, maxHold)
+	lease.SetMaxHold(sent, core.HoldLimit{After: maxHold})
 	return &lease
 }
 
@@ -269,19 +269,57 @@ func TestMaxHoldAppliesToOneTurn(t *testing.T) {
 	watchdog, lease := newWatchdog(100 * ms)
 
 	// The first turn needed no renewal, so a turn without a limit starts with one.
-	watchdog.SetMaxHold(lease, at(50), noMaxHold)
+	watchdog.SetMaxHold(lease, at(50), core.HoldLimit{})
 	assertInstant(t, lease.Until(), at(validity))
 	assertTickRenews(t, watchdog, at(50), lease)
 	watchdog.Renewal(lease, terms, at(50), at(51), core.Renewed)
 	assertInstant(t, lease.Until(), at(50+validity))
 
-	watchdog.SetMaxHold(lease, at(60), 20*ms)
+	watchdog.SetMaxHold(lease, at(60), core.HoldLimit{After: 20 * ms})
 	assertInstant(t, lease.Until(), at(80))
 
-	watchdog.SetMaxHold(lease, at(70), 20*ms)
+	watchdog.SetMaxHold(lease, at(70), core.HoldLimit{After: 20 * ms})
 	assertInstant(t, lease.Until(), at(90))
 	assertInstant(t, watchdog.Wake(at(89)), at(90))
 	assertTickEnds(t, watchdog, at(90), lease, core.MaxHoldReached)
+}
+
+func movable(after time.Duration) core.HoldLimit {
+	return core.HoldLimit{After: after, IsMovable: true}
+}
+
+func TestRenewalsIgnoreMovableLimit(t *testing.T) {
+	const limit = renewInterval + 10
+	watchdog, lease := newWatchdog(noMaxHold)
+	unlimited := newLease(terms, 0, noMaxHold)
+	watchdog.SetMaxHold(lease, 0, movable(limit*ms))
+
+	assertTickRenews(t, watchdog, at(renewInterval), lease)
+	assert.Equal(t, lease.RenewalTerms(at(renewInterval), terms.Margin, core.DefaultMargin), terms)
+	assertInstant(t, lease.Deadline(at(renewInterval)), unlimited.Deadline(at(renewInterval)))
+	watchdog.Renewal(lease, terms, at(renewInterval), at(renewInterval+1), core.Renewed)
+
+	assertInstant(t, lease.RenewBy(), at(renewInterval+validity))
+	assertTickEnds(t, watchdog, at(limit), lease, core.MaxHoldReached)
+}
+
+func TestMovingLimitDoesNotRepeatInFlightRenewal(t *testing.T) {
+	watchdog, lease := newWatchdog(noMaxHold)
+	watchdog.SetMaxHold(lease, 0, movable(time.Minute))
+	assertTickRenews(t, watchdog, at(renewInterval), lease)
+
+	watchdog.SetMaxHold(lease, at(renewInterval), movable(time.Hour))
+
+	assertTickIsIdle(t, watchdog, at(renewInterval+1))
+	assertInstant(t, lease.Until(), at(validity))
+}
+
+func TestMovableLimitResumesRenewalsThatFixedLimitStopped(t *testing.T) {
+	watchdog, lease := newWatchdog(100 * ms)
+
+	watchdog.SetMaxHold(lease, at(50), movable(100*ms))
+
+	assertTickRenews(t, watchdog, at(50), lease)
 }
 
 func TestExpireEndsLeaseWithoutTick(t *testing.T) {
