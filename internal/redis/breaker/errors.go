@@ -19,12 +19,13 @@ type UnsentError struct {
 	Failure error // why it was queued, or nil if the server is healthy
 }
 
+// Error speaks only of this attempt, because it may follow one that did reach the server.
 func (e *UnsentError) Error() string {
 	if e.Failure == nil {
-		return fmt.Sprintf("%v, before the request was sent", e.Err)
+		return fmt.Sprintf("%v, before this attempt was sent", e.Err)
 	}
 
-	return fmt.Sprintf("%v, before the request was sent: %v", e.Err, e.Failure)
+	return fmt.Sprintf("%v, before this attempt was sent: %v", e.Err, e.Failure)
 }
 
 func (e *UnsentError) Unwrap() []error {

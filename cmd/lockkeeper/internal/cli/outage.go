@@ -37,6 +37,9 @@ type WatchedConn struct {
 	since       time.Time // when the earliest request that failed was sent; zero if there is no outage
 	loggedAt    time.Time // when the outage was last logged
 	recoveredAt time.Time // time of the first success since the last failure, or zero
+
+	scriptsInFlight int
+	hasLostReply    bool // a script may have been sent, and got no reply
 }
 
 // WatchOutages returns a connection that logs outages.
@@ -45,21 +48,47 @@ func (s *Server) WatchOutages(log *slog.Logger) *WatchedConn {
 }
 
 func (c *WatchedConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	sent := time.Now()
-	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
-	return reply, c.recordResult(sent, c.rejectRedirect(err))
+	return c.watchScript(func() (any, error) { return c.Conn.EvalSha(ctx, sha, keys, args) })
 }
 
 func (c *WatchedConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	sent := time.Now()
-	reply, err := c.Conn.Eval(ctx, src, keys, args)
-	return reply, c.recordResult(sent, c.rejectRedirect(err))
+	return c.watchScript(func() (any, error) { return c.Conn.Eval(ctx, src, keys, args) })
 }
 
 func (c *WatchedConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
 	sent := time.Now()
 	reply, err := c.Conn.Command(ctx, name, key, args...)
 	return reply, c.recordResult(sent, c.rejectRedirect(err))
+}
+
+// watchScript sends a script, and records its outcome.
+func (c *WatchedConn) watchScript(send func() (any, error)) (any, error) {
+	sent := time.Now()
+	c.mu.Lock()
+	c.scriptsInFlight++
+	c.mu.Unlock()
+
+	reply, err := send()
+	isOutcomeKnown := err == nil || breaker.IsUnsent(err) || script.ErrorText(err) != ""
+	c.mu.Lock()
+	c.scriptsInFlight--
+	c.hasLostReply = c.hasLostReply || !isOutcomeKnown
+	c.mu.Unlock()
+
+	return reply, c.recordResult(sent, c.rejectRedirect(err))
+}
+
+// HasUnansweredScript reports whether a script that got no reply may have reached Redis.
+func (c *WatchedConn) HasUnansweredScript() bool {
+	if all := c.server.connections; all != nil && !all.hasResponded.Load() {
+		return false // go-redis sends nothing until Redis has answered its handshake
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	isInOutage := !c.since.IsZero() && c.recoveredAt.IsZero() // requests then wait in the circuit breaker, unsent
+	return c.hasLostReply || c.scriptsInFlight > 0 && !isInOutage
 }
 
 // SetOutageAction sets the log text that describes how the program reacts to an outage.

@@ -5,13 +5,17 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -40,6 +44,47 @@ func TestIntermittentFailuresAreLoggedAsOneOutage(t *testing.T) {
 		assert.Contains(t, lines[1], "answers again")
 		assert.True(t, strings.HasSuffix(lines[1], "after=4.7s"), "want an outage of 4.7s", lines[1])
 	})
+}
+
+func TestHasUnansweredScript(t *testing.T) {
+	unsent := &breaker.UnsentError{Err: context.DeadlineExceeded, Failure: breaker.ErrUnresponsive}
+	refused := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	tests := []struct {
+		name           string
+		results        []error
+		lacksHandshake bool
+		isInFlight     bool // another script follows the results
+		want           bool
+	}{
+		{name: "answered", results: []error{nil}},
+		{name: "error reply", results: []error{lockkeeper.NewReplyError("LOADING")}},
+		{name: "never sent", results: []error{refused, unsent}},
+		{name: "timeout, then not sent", results: []error{os.ErrDeadlineExceeded, unsent}, want: true},
+		{name: "connection closed, then refused", results: []error{io.EOF, refused}, want: true},
+		{name: "timeout in the handshake", results: []error{os.ErrDeadlineExceeded}, lacksHandshake: true},
+		{name: "in flight", results: []error{unsent}, isInFlight: true, want: true},
+		{name: "queued during an outage", results: []error{refused}, isInFlight: true},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			server := &Server{target: &target{server: &redis.Options{}}, connections: newConnections(0)}
+			conn := &WatchedConn{server: server, log: slog.New(slog.DiscardHandler)}
+			server.connections.hasResponded.Store(!tt.lacksHandshake)
+			for _, err := range tt.results {
+				_, _ = conn.watchScript(func() (any, error) { return nil, err })
+			}
+
+			got := conn.HasUnansweredScript()
+			if tt.isInFlight {
+				_, _ = conn.watchScript(func() (any, error) {
+					got = conn.HasUnansweredScript()
+					return nil, nil
+				})
+			}
+
+			assert.Equal(t, got, tt.want)
+		})
+	}
 }
 
 func TestLongOutageDoesNotFloodTheLog(t *testing.T) {

@@ -2,6 +2,7 @@ package runcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -70,8 +71,28 @@ func (r *lockedRun) lock() *lockkeeper.Lock {
 	return r.locks.Mutex(r.name)
 }
 
-// acquire acquires the lock. --wait limits only the wait for other holders, not the wait for replicas.
+// acquire acquires the lock. If Redis doesn't respond, a request may still acquire it after run has exited and can no
+// longer release it. --quiet doesn't hide that warning.
 func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
+	lease, err := w.request()
+	if isUnanswered(err) && w.conn.HasUnansweredScript() {
+		w.PlainLog(false).Warn(fmt.Sprintf("the lock %q may be held for up to %s (--ttl), because an unanswered request may have reached Redis", w.name, w.ttl))
+	}
+
+	return lease, err
+}
+
+// isUnanswered reports whether an acquisition failed for lack of a usable response from the primary.
+func isUnanswered(err error) bool {
+	if errors.Is(err, lockkeeper.ErrHeld) || errors.Is(err, replication.ErrNotReplicated) {
+		return false
+	}
+
+	return errors.Is(err, lockkeeper.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// request requests the lock. --wait limits only the wait for other holders, not the wait for replicas.
+func (w *lockWait) request() (*lockkeeper.Lease, error) {
 	lock := w.lock()
 	if w.waits && w.wait == 0 {
 		return lock.Acquire(w.ctx)
