@@ -170,7 +170,8 @@ func checkCoverage(t *testing.T, sum totals) {
 	const waysToAcquire = 3 // the last features, which are mutually exclusive
 	for i, a := range features[:len(features)-waysToAcquire] {
 		for _, b := range features[i+1:] {
-			assert.True(t, sum.pairs[[2]string{a, b}], "some hold must combine "+a+" with "+b)
+			isInvalid := a == "WithMaxHold" && b == "WithExpiry"
+			assert.True(t, isInvalid || sum.pairs[[2]string{a, b}], "some hold must combine "+a+" with "+b)
 		}
 	}
 

@@ -22,6 +22,9 @@ type hold struct {
 	lost  bool        // the lease was lost before its release
 	until oracle.Time // the lease's deadline when the work ended
 
+	expiries   []oracle.Expiry // of WithExpiry and each Extend; nil without the option
+	hasExpired bool            // the lease's error names its expiry
+
 	extended  bool
 	isHurried bool // its release has a context that has ended
 
@@ -51,6 +54,10 @@ func (k *worker) work(c *call, h *hold) {
 		}
 
 		switch n := k.rng.IntN(100); {
+		case n < 30 && c.expiry > 0:
+			k.moveExpiry(c, lease, h)
+		case n < 40 && c.expiry > 0:
+			k.until(h, min(time.Until(lease.Deadline()), mostWork)-pick(k.rng, []time.Duration{0, 1, k.sim.latency})) // to the last moment
 		case n < 10 && k.sim.pause > 0 && k.sim.lossy: // a lease that is renewed so rarely would outlast the pause
 			if lease.Extend(context.Background(), 9*k.sim.pause) == nil {
 				k.until(h, 2*k.sim.pause)
@@ -181,6 +188,10 @@ func (sim *simulation) takes(c *call, lease *lockkeeper.Lease) *hold {
 		Lock: c.lock, Who: c.p.name, Owner: h.owner.token, Fence: uint64(lease.Fence()), From: now, To: oracle.Never,
 		Slots: c.slots, Slot: lease.Slot(),
 	}
+	if c.expiry > 0 {
+		h.expiries = []oracle.Expiry{c.firstExpiry(h)}
+	}
+
 	h.owner.turn = h
 	sim.history.holds = append(sim.history.holds, h)
 	if c.p.on(c.lock).holds++; stale {
@@ -227,7 +238,7 @@ func (sim *simulation) loses(c *call, h *hold, err error) {
 	h.ends(now)
 	var lost *lockkeeper.LostError
 	if errors.As(err, &lost) {
-		h.lost = true
+		h.lost, h.hasExpired = true, isExpiry(lost)
 		if lost.Reason == script.NotOurs {
 			h.Early = now
 		}
@@ -250,6 +261,7 @@ func (h *hold) finish(sim *simulation) {
 	h.ends(sim.now())
 	h.until = h.To + oracle.Time(left)
 	h.lost = errors.Is(lost, lockkeeper.ErrLost)
+	h.hasExpired = isExpiry(lost)
 	sim.note(h.Who, "is done with", h.Lock, h.Owner)
 }
 

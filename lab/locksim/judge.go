@@ -40,6 +40,7 @@ func (p Played) Judge() Result {
 	}
 
 	all = append(all, oracle.Overlaps(sim.history.turns)...)
+	all = append(all, oracle.Expiries(sim.expiringHolds(), 0)...)
 	if !r.Lossy {
 		all = append(all, oracle.Fences(holds)...)
 		all = append(all, oracle.Losses(holds)...)

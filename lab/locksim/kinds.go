@@ -66,6 +66,7 @@ var paths = []string{
 	"share: free", "share: beside others", "unshare: alone", "unshare: beside others",
 	"share: the counter is ahead", "share: others wait", "unshare: others wait",
 	"All: held", "All: failed", "reentrant: a turn", "reentrant: outlives the outer lease",
+	"expiry: reached", "expiry: moved earlier", "expiry: moved later", "expiry: moved without Redis", "expiry: moved by a nested lease", "expiry: of All",
 	"ticket: adopted", "ticket: refused", "ticket: expired", "Exec: run", "Exec: refused by the server",
 	string(acquireBatch), string(releaseBatch), string(acquireAll), string(releaseAll),
 }
@@ -121,12 +122,18 @@ func (sim *simulation) count(path string) {
 func (k *worker) callAll(p *process) {
 	sim, how := k.sim, pick(k.rng, []string{byTry, byAcquire, byAcquire})
 	var calls []*call
-	var locks []*lockkeeper.Lock
+	var options [][]lockkeeper.Option
 	for _, i := range k.rng.Perm(sim.locks)[:2+k.rng.IntN(sim.locks-1)] {
 		c := k.begin(p, how, fmt.Sprintf("%sl%d", prefix, i))
-		options := k.drawOptions(c, sim.ttls[i])
+		options = append(options, append(k.drawOptions(c, sim.ttls[i]), lockkeeper.WithMaxHold(0)))
 		c.slots, c.maxHold = sim.mix.drawSlots(k.rng, i), 0 // a short one would end each wait for the next lock
-		calls, locks = append(calls, c), append(locks, c.describe(append(options, lockkeeper.WithMaxHold(0))...))
+		calls = append(calls, c)
+	}
+
+	expiry := k.drawExpiry(calls...)
+	var locks []*lockkeeper.Lock
+	for i, c := range calls {
+		locks = append(locks, c.describe(append(options[i], expiry...)...))
 	}
 
 	ctx, stop := k.bounded(sim.ctx, calls[0])
@@ -191,6 +198,12 @@ func (k *worker) useHolds(lease *lockkeeper.Lease, calls []*call, holds []*hold)
 	sim := k.sim
 	k.work(calls[0], holds[0])
 	if len(calls) > 1 {
+		if calls[0].expiry > 0 {
+			sim.count("expiry: of All")
+			k.moveExpiry(calls[0], lease, holds...)
+			k.until(holds[0], upTo(k.rng, 2*calls[0].expiry))
+		}
+
 		k.checkWhole(lease, calls, holds)
 		k.exec(lease, holds...)
 	}

@@ -96,6 +96,7 @@ func (s *server) dialSentinel(context.Context, string, string) (net.Conn, error)
 // callOptions are the options of one call.
 type callOptions struct {
 	ttl, maxHold, maxWait time.Duration
+	expiry                time.Duration
 	withReplicas          bool
 	slots                 int // of a semaphore, or lockkeeper.MaxSlots for a reader; 0 for a mutex
 }
@@ -161,7 +162,7 @@ func (t *tap) EvalWait(ctx context.Context, src string, keys, args []string, _ i
 func (c *call) checkGrant(h *hold) {
 	sim := c.k.sim
 	margin := marginOf(c.p.margin, c.ttl)
-	if c.p.margin == 0 && c.maxHold == 0 {
+	if c.p.margin == 0 && c.maxHold == 0 && c.expiry == 0 {
 		margin = min(margin, time.Second) // see Config.Margin
 	}
 
@@ -216,7 +217,7 @@ func (c *call) deadlineWith(ctx context.Context, maxTry time.Duration) oracle.Ti
 
 // features are the options, and the ways in which a call can get a lock. A hold has one of the last three.
 var features = []string{
-	"FailoverPause", "FenceTTL", "MaxQueue", "Replicas", "Sentinel", "Margin", "WithReplicas", "WithMaxHold", "WithMaxWait", "Extend", "Election",
+	"FailoverPause", "FenceTTL", "MaxQueue", "Replicas", "Sentinel", "Margin", "WithReplicas", "WithMaxHold", "WithExpiry", "WithMaxWait", "Extend", "Election",
 	"free", "handed off", "passed",
 }
 
@@ -228,7 +229,7 @@ func (c *call) countPairs(h *hold) {
 
 	passed, queued := h.lease.Owner() != h.Owner, h.owner.place != nil
 	has := []bool{
-		sim.pause > 0, sim.fenceTTL > 0, sim.maxQueue > 0, sim.replicas > 0, sim.sentinel, c.p.margin > 0, c.withReplicas, c.maxHold > 0, c.maxWait > 0, h.extended, c.how == byRun,
+		sim.pause > 0, sim.fenceTTL > 0, sim.maxQueue > 0, sim.replicas > 0, sim.sentinel, c.p.margin > 0, c.withReplicas, c.maxHold > 0, c.expiry > 0, c.maxWait > 0, h.extended, c.how == byRun,
 		!passed && !queued, !passed && queued, passed,
 	}
 	for i := range has {

@@ -75,7 +75,7 @@ func (k *worker) adopt(t *ticket) {
 	t.attempts++
 	sim.mu.Unlock()
 	c := calls[0]
-	lease, err := p.client.Adopt(context.Background(), t.text, lockkeeper.WithTTL(c.ttl))
+	lease, err := p.client.Adopt(context.Background(), t.text, append(k.drawExpiry(calls...), lockkeeper.WithTTL(c.ttl))...)
 	if err != nil {
 		c.failWhole(err, t.allowedErrors(c)...)
 		return

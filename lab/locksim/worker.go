@@ -84,7 +84,7 @@ func (k *worker) call() {
 		ttl = (ttl / 2).Truncate(time.Millisecond)
 	}
 
-	options := k.drawOptions(c, ttl)
+	options := append(k.drawOptions(c, ttl), k.drawExpiry(c)...)
 	if how != byRun {
 		c.slots = sim.mix.drawSlots(k.rng, i)
 	}

@@ -12,10 +12,11 @@
 //	O8  Discipline         a client assumes or acts on ownership without proof
 //	O9  Tickets            a ticket is adopted twice, or does not keep its lock
 //	O10 Execs              a Redis write runs twice, or under a stale lease
+//	O11 Expiries           a lease outlasts its expiry, or expires before it
 //
-// O2, O5 and O8 always apply, and the others only while Redis keeps its data. O4 covers locks that are used only as
-// mutexes. Oracles don't modify their input, allocate little, and format a message only for a violation. Times must be
-// relative to the start of the history.
+// O2, O5, O8 and O11 always apply, and the others only while Redis keeps its data. O4 covers locks that are used only
+// as mutexes. Oracles don't modify their input, allocate little, and format a message only for a violation. Times must
+// be relative to the start of the history.
 //
 // O4 uses Porcupine, whose search orders only successful requests. Missing responses, rejections and lease expiry
 // aren't operations. Instead, the model's state is the set of all possible server states. It is updated

@@ -54,6 +54,8 @@ const (
 	notPassed    what = "can't pass its lease on" // Pass has failed, from At to Until [Detail]
 	notReentered what = "can't reenter its lock"  // a reentrant call under a valid lease has failed, from At to Until [Detail]
 	slotOfAll    what = "slot of All"             // what the lease of All reports, noted with its semaphore [Slot]
+
+	extended what = "extended" // Extend ran from At to N [Value: its argument in ns, Until: the new deadline, Text: kind, if the lease was over afterward]
 )
 
 // Events of the parent. Who is the worker that the event is about.
@@ -234,6 +236,7 @@ func (e event) words(zero int64) string {
 		sceneBegins:  "SCENE: " + e.Text,
 		notPassed:    fmt.Sprintf("can't pass %s on: %s", e.Name, e.Detail),
 		notReentered: fmt.Sprintf("can't reenter %s: %s", e.Name, e.Detail),
+		extended:     fmt.Sprintf("moves the expiry of %s to %s from now %s", e.Name, time.Duration(e.Value), e.Text),
 		slotOfAll:    fmt.Sprintf("holds slot %d according to All", e.Slot),
 	}[e.What]
 	return fmt.Sprintf("%12s  %-20s %s", at(e.At), who, text)

@@ -66,6 +66,7 @@ type span struct {
 	early       int64 // when the process saw the loss, if that was before the deadline
 	loss        event // zero unless the end is ended
 	deadlines   []deadline
+	extends     []event
 }
 
 // A deadline is the end of a lease, as the lease reported it at a time.
@@ -260,6 +261,9 @@ func (s *span) follow(e event, closing int64) {
 			}
 		}
 
+	case extended: // the deadline may now be earlier
+		s.extends = append(s.extends, e)
+		s.to, s.until = e.Until, e.Until
 	case free: // the process believed in it until then
 		s.end, s.to = free, e.At
 		if closing > 0 {

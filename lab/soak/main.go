@@ -46,9 +46,9 @@
 //
 // A round combines each condition with each way of waiting for replicas that the topology allows: not
 // waiting, Config.Replicas, WithReplicas and Config.Sentinel. Under each of the first three conditions,
-// every lock type is tested with WithMaxWait, WithMaxHold, several TTLs and labels, Config.FailoverPause,
-// Reentrant, and Pass with Adopt. The seed determines which of these are used together. TestScenes runs
-// a subset on each topology.
+// every lock type is tested with WithMaxWait, WithMaxHold, WithExpiry, several TTLs and labels,
+// Config.FailoverPause, Reentrant, and Pass with Adopt. The seed determines which of these are used together.
+// TestScenes runs a subset on each topology.
 //
 // In addition to mutual exclusion, fencing tokens and tickets, the oracles (scene_oracles.go) check that:
 //
@@ -56,6 +56,7 @@
 //   - Calls of the same type from one process are served in order, with a tolerance of 240 ms. The
 //     exception is All, which competing callers may overtake for at most two rounds.
 //   - WithMaxHold counts from the last grant, with the same tolerance.
+//   - A lease with WithExpiry ends when its last Extend says, even if that call failed.
 //   - An All lease reports the slot of its semaphore.
 //   - In the absence of faults, a call that times out behind other holders matches ErrHeld, and Pass
 //     and Reentrant succeed.
@@ -67,7 +68,7 @@
 // summary reports how long those stalls lasted.
 //
 // Some combinations aren't covered. Scenes include no failovers, and the random-fault rounds don't use
-// WithMaxWait, WithMaxHold, elections or waiting for replicas.
+// WithMaxWait, WithMaxHold, WithExpiry, elections or waiting for replicas.
 package main
 
 import (

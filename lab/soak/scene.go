@@ -53,6 +53,7 @@ type workload struct {
 	// MaxWait is that of WithMaxWait. Under overload, calls without one have a context with a deadline.
 	MaxWait time.Duration `json:"max_wait,omitempty"`
 	MaxHold time.Duration `json:"max_hold,omitempty"`
+	Expiry  time.Duration `json:"expiry,omitempty"`
 	Varied  bool          `json:"varied,omitempty"` // each call draws its own TTL and label
 }
 
@@ -89,6 +90,7 @@ const (
 	sceneWork    = 300 * time.Millisecond
 	sceneMaxWait = time.Second
 	sceneMaxHold = 2 * sceneWork
+	sceneExpiry  = 2 * sceneWork
 	ticketTTL    = 5 * time.Second // outlasts a hang
 	scenePause   = ticketTTL       // no TTL may be longer
 )
@@ -132,7 +134,9 @@ func drawScenes(topology string, seed uint64) (scenes []*scene) {
 // cards, so that the kind meets each of them within three scenes.
 func dealWorkloads(rng *rand.Rand, row []*scene, kind lockKind) {
 	uses := shuffled(rng, plainUse, reentrantUse, ticketUse)
-	limits := shuffled(rng, workload{MaxWait: sceneMaxWait}, workload{MaxHold: sceneMaxHold}, workload{MaxWait: sceneMaxWait, MaxHold: sceneMaxHold})
+	holdLimits := shuffled(rng, workload{MaxHold: sceneMaxHold}, workload{Expiry: sceneExpiry})
+	holdLimits[0].MaxWait = sceneMaxWait
+	limits := shuffled(rng, workload{MaxWait: sceneMaxWait}, holdLimits[0], holdLimits[1])
 	varied := shuffled(rng, true, false)
 	for i, s := range row {
 		load := limits[i%len(limits)]
@@ -141,7 +145,7 @@ func dealWorkloads(rng *rand.Rand, row []*scene, kind lockKind) {
 		case replicasHang:
 			load.Use = ticketUse
 		case slotMoves:
-			load.MaxHold = 0 // the leases have to outlast the move
+			load.MaxHold, load.Expiry = 0, 0 // the leases have to outlast the move
 		}
 
 		s.Workloads = append(s.Workloads, load)
@@ -192,7 +196,10 @@ func (s *scene) describe(load *workload) string {
 	for _, setting := range []struct {
 		name  string
 		isSet bool
-	}{{"WithMaxWait", load.MaxWait > 0}, {"WithMaxHold", load.MaxHold > 0}, {"several TTLs and labels", load.Varied}, {"FailoverPause", s.Pause > 0}} {
+	}{
+		{"WithMaxWait", load.MaxWait > 0}, {"WithMaxHold", load.MaxHold > 0}, {"WithExpiry", load.Expiry > 0},
+		{"several TTLs and labels", load.Varied}, {"FailoverPause", s.Pause > 0},
+	} {
 		if setting.isSet {
 			text += ", " + setting.name
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,8 +19,9 @@ type caller struct {
 	rng   *rand.Rand
 
 	// Of the present call.
-	options []lockkeeper.Option
-	parts   []*call // one for each lock, as the journal has them
+	options      []lockkeeper.Option
+	innerOptions []lockkeeper.Option // for its reentrant call
+	parts        []*call             // one for each lock, as the journal has them
 }
 
 // call asks for the lock in one of the ways that its kind has, and uses the lease.
@@ -53,11 +55,11 @@ func (c *caller) call(ctx context.Context) {
 		err = c.w.client.Election(c.load.Locks[0].Name, c.options...).Run(ctx, body)
 	case isDo:
 		c.announce(byDo, c.drawSlots())
-		err = c.lock().Do(ctx, body)
+		err = c.lock(c.options).Do(ctx, body)
 	default:
 		c.announce(byAcquire, c.drawSlots())
 		var lease *lockkeeper.Lease
-		if lease, err = c.lock().Acquire(ctx); err == nil {
+		if lease, err = c.lock(c.options).Acquire(ctx); err == nil {
 			_ = body(ctx, lease)
 			_ = lease.Release(ctx) // a loss is in the journal
 		}
@@ -78,13 +80,17 @@ func (c *caller) drawOptions() {
 		c.options = append(c.options, lockkeeper.WithReplicas(1))
 	}
 
-	if c.load.Use == reentrantUse {
-		c.options = append(c.options, lockkeeper.Reentrant())
-	}
-
 	if c.load.Varied {
 		ttl := sceneTTL + time.Duration(c.rng.IntN(3))*500*time.Millisecond
 		c.options = append(c.options, lockkeeper.WithTTL(ttl), lockkeeper.WithLabel(fmt.Sprint(c.w.Name, " job ", c.rng.IntN(3))))
+	}
+
+	c.innerOptions = append(slices.Clone(c.options), lockkeeper.Reentrant())
+	switch {
+	case c.load.Expiry > 0: // such a lock can't be reentrant itself
+		c.options = append(c.options, lockkeeper.WithExpiry(c.load.Expiry))
+	case c.load.Use == reentrantUse:
+		c.options = c.innerOptions
 	}
 }
 
@@ -116,10 +122,10 @@ func (c *caller) announce(how string, slots []int) {
 	}
 }
 
-func (c *caller) lock() *lockkeeper.Lock {
+func (c *caller) lock(options []lockkeeper.Option) *lockkeeper.Lock {
 	var locks []*lockkeeper.Lock
 	for _, part := range c.parts {
-		locks = append(locks, part.lockWith(c.options))
+		locks = append(locks, part.lockWith(options))
 	}
 
 	if c.load.Kind == allKind {
@@ -170,13 +176,13 @@ func (c *caller) use(ctx context.Context, lease *lockkeeper.Lease) (ticket strin
 // ticketOf names a ticket in the journal, where that of All counts as one for each lock.
 func ticketOf(part *call, ticket string) string { return ticket + " for " + part.spec.Name }
 
-// drawWork returns how long a holder works. Some overstay their WithMaxHold.
+// drawWork returns how long a holder works. Some overstay their WithMaxHold, or their first expiry.
 func (c *caller) drawWork() time.Duration {
-	switch {
+	switch limit := max(c.load.MaxHold, c.load.Expiry); {
 	case c.scene.Situation == slotMoves:
 		return time.Duration(c.scene.Until - monotonic())
-	case c.load.MaxHold > 0 && c.rng.IntN(4) == 0:
-		return c.load.MaxHold + sceneWork
+	case limit > 0 && c.rng.IntN(4) == 0:
+		return limit + sceneWork
 	}
 
 	return sceneWork
@@ -201,8 +207,16 @@ func (c *caller) hold(lease *lockkeeper.Lease, work time.Duration) bool {
 		c.parts[0].note(event{What: slotOfAll, Slot: lease.Slot()})
 	}
 
+	extendHalfway := func(lease *lockkeeper.Lease) {
+		if c.load.Expiry > 0 {
+			c.parts[0].rest(context.Background(), lease, at+int64(work/2))
+			c.moveExpiry(lease)
+		}
+	}
 	if c.load.Use == reentrantUse {
-		c.reenter(lease)
+		c.reenter(lease, extendHalfway)
+	} else {
+		extendHalfway(lease)
 	}
 
 	c.parts[0].rest(context.Background(), lease, at+int64(work))
@@ -213,13 +227,13 @@ func (c *caller) hold(lease *lockkeeper.Lease, work time.Duration) bool {
 	return lease.Err() == nil
 }
 
-// reenter asks for the lock once more, under its lease.
-func (c *caller) reenter(outer *lockkeeper.Lease) {
+// reenter asks for the lock once more, under its lease, and calls use with the inner lease.
+func (c *caller) reenter(outer *lockkeeper.Lease, use func(inner *lockkeeper.Lease)) {
 	ctx, cancel := outer.Bind(context.Background())
 	defer cancel()
 
 	from := monotonic()
-	inner, err := c.lock().Acquire(ctx)
+	inner, err := c.lock(c.innerOptions).Acquire(ctx)
 	if err != nil {
 		if outer.Err() == nil {
 			c.parts[0].note(event{What: notReentered, At: from, Until: monotonic(), Detail: inOneLine(err)})
@@ -229,6 +243,7 @@ func (c *caller) reenter(outer *lockkeeper.Lease) {
 	}
 
 	c.parts[0].note(event{What: reentered})
+	use(inner)
 	_ = inner.Release(ctx) // a loss concerns the outer lease too
 }
 

@@ -15,6 +15,7 @@ var sceneInvariants = []invariant{
 	{name: "All is not starved", check: inEachWorkload(starvedAlls)},
 	{name: "timeouts under contention match ErrHeld", check: inEachWorkload(falseOutages)},
 	{name: "WithMaxHold counts from the last grant", check: inEachWorkload(wrongMaxHolds)},
+	{name: "WithExpiry follows Extend", check: inEachWorkload(wrongExpiries)},
 	{name: "All reports its semaphore slot", check: inEachWorkload(wrongSlotsOfAll)},
 	{name: "Pass and Reentrant succeed without faults", check: inEachWorkload(needlessFailures)},
 	{name: "tickets stay valid until adopted", check: inEachWorkload(destroyedTickets)},
@@ -193,13 +194,17 @@ func falseOutages(w workloadHistory) (found []violation) {
 // endedByMaxHold reports whether the error of a lease names WithMaxHold as the reason.
 func (s *span) endedByMaxHold() bool { return strings.Contains(s.loss.Error, "WithMaxHold") }
 
+// isRival reports whether a hold only competes with the workload's calls of All, and so has none of its limits.
+func (w workloadHistory) isRival(s *span) bool {
+	return w.load.Kind == allKind && s.how != byAll && s.adopts == ""
+}
+
 // wrongMaxHolds finds leases that WithMaxHold has ended too early, or not in time.
 func wrongMaxHolds(w workloadHistory) (found []violation) {
 	limit := int64(w.load.MaxHold)
 	for _, s := range w.allHolds() {
-		isRival := w.load.Kind == allKind && s.how != byAll && s.adopts == "" // it has no limit
 		switch {
-		case limit == 0 || isRival:
+		case limit == 0 || w.isRival(s):
 		case s.endedByMaxHold() && s.loss.At-s.from < limit-unnoticed && w.isCalm(s.from-limit, s.loss.At):
 			found = append(found, blame(s.attempt, s.loss.At, "lost its lease after only %s with WithMaxHold(%s)", time.Duration(s.loss.At-s.from), w.load.MaxHold))
 		case s.end == free && s.to-s.from > limit+unnoticed:
@@ -270,7 +275,7 @@ func needlessLosses(w workloadHistory) (found []violation) {
 	}
 
 	for _, s := range w.allHolds() {
-		if s.end == ended && !s.endedByMaxHold() && w.stalled(s.loss.At-int64(2*sceneTTL), s.loss.At) < int64(sceneTTL/5) {
+		if s.end == ended && !s.endedByMaxHold() && !s.endedByExpiry() && w.stalled(s.loss.At-int64(2*sceneTTL), s.loss.At) < int64(sceneTTL/5) {
 			found = append(found, blame(s.attempt, s.loss.At, "lost its lease: %s", s.loss.Error))
 		}
 	}

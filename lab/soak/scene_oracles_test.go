@@ -188,6 +188,7 @@ func TestDrawScenesCoversAllCombinations(t *testing.T) {
 		"WithMaxWait":     func(_ *scene, load workload) bool { return load.MaxWait > 0 },
 		"no WithMaxWait":  func(_ *scene, load workload) bool { return load.MaxWait == 0 },
 		"WithMaxHold":     func(_ *scene, load workload) bool { return load.MaxHold > 0 },
+		"WithExpiry":      func(_ *scene, load workload) bool { return load.Expiry > 0 },
 		"TTLs and labels": func(_ *scene, load workload) bool { return load.Varied },
 		"Reentrant":       func(_ *scene, load workload) bool { return load.Use == reentrantUse },
 		"tickets":         func(_ *scene, load workload) bool { return load.Use == ticketUse },

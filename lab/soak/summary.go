@@ -25,7 +25,7 @@ type summary struct {
 	commits                 int
 	fenced                  int
 	faults                  map[string]int
-	kinds                   map[what]int // events of tickets, reentrant calls and Exec
+	kinds                   map[what]int // events of tickets, reentrant calls, Exec and Extend
 	sharers, ofAll, adopted int          // holds
 
 	histories  int // histories of one lock each, searched for an order that explains the answers
@@ -188,7 +188,7 @@ func (s *summary) addEvent(e event) {
 	switch e.What {
 	case fault:
 		s.faults[e.Kind]++
-	case passed, adopts, reentered, ran:
+	case passed, adopts, reentered, ran, extended:
 		s.kinds[e.What]++
 	case tallied:
 		s.generators[e.Text] = s.generators[e.Text].Add(*e.Tally)
@@ -240,8 +240,8 @@ func (s *summary) print(w io.Writer) {
 	line("%d shared holds, %d All holds, %d reentrant holds; %d tickets, %d adopted in %d attempts; %d writes by Exec",
 		s.sharers, s.ofAll, s.kinds[reentered], s.kinds[passed], s.adopted, s.kinds[adopts], s.kinds[ran])
 	if s.scenes > 0 {
-		line("%d scenes, stalled for %s of their %s; %d Adopt calls failed while replicas hung, %d leases survived a slot migration",
-			s.scenes, short(s.sceneStalls), short(s.sceneTime), s.failedAdoptions, s.movedLeases)
+		line("%d scenes, stalled for %s of their %s; %d Adopt calls failed while replicas hung, %d leases survived a slot migration, %d expiries were moved",
+			s.scenes, short(s.sceneStalls), short(s.sceneTime), s.failedAdoptions, s.movedLeases, s.kinds[extended])
 	}
 
 	for _, adapter := range slices.Sorted(maps.Keys(s.generators)) {
