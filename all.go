@@ -35,8 +35,8 @@ import (
 // single server or a common hash tag, and locks that don't wait for replicas.
 //
 // Otherwise the locks are acquired in name order, one round trip each, so callers of All can't deadlock each other.
-// Earlier locks stay held while waiting for later ones. If one is lost during the wait, acquisition starts over. On
-// error, all of them are released.
+// After each wait, All tries one request for the remaining locks. Earlier locks stay held while waiting for later ones.
+// If one is lost during the wait, acquisition starts over. On error, all of them are released.
 func (c *Client) All(locks ...*Lock) *Lock {
 	all := &Lock{c: c, obtain: obtainAll}
 	for _, l := range locks {
@@ -156,6 +156,16 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 
 		parts = append(parts, part)
 		part.callAtEnd(cancel) // losing it cancels the wait for the remaining locks
+		if !part.wasContended {
+			continue
+		}
+
+		// Its previous holder has probably released the remaining locks too.
+		remaining := Lock{c: l.c, parts: l.parts[i+1:]}
+		if taken, _, _ := remaining.takeFreeParts(ctx, mode); taken != nil { // on error, the loop tries them one by one
+			parts = append(parts, taken...)
+			break
+		}
 	}
 
 	for _, part := range parts {

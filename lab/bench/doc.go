@@ -22,7 +22,7 @@
 //	S7      the holder is suspended for twice the TTL, and resumed
 //	S8      Redis is paused while a client acquires a free lock
 //	S9      a semaphore of 5 slots, 64 clients
-//	S11     an uncontended multi-lock of 2 or 8 names; S11w: 8 processes contend for 2 names
+//	S11     an uncontended multi-lock of 2 or 8 names; S11w: 8 processes contend for 2 or 8 names
 //	S12     an outage under load: calls arrive at a fixed rate while Redis is unresponsive or restarts
 //	S13     free locks behind Sentinel with each failover setting; 1, 16 and 128 goroutines
 //	S14     free locks on Redis Cluster with replicas; 128 goroutines

@@ -31,15 +31,19 @@ func multiScenarios(s settings) []scenario {
 		return freeScenario(s, fmt.Sprintf("S11-%d", names), fmt.Sprintf("a free lock of %d names taken and given back by one goroutine", names),
 			"p50", job{Lock: lockKind{Names: names}, Goroutines: 1, Keys: 64, For: s.free})
 	}
-	busy := clientGroup{processes: 8, clients: 8, goroutines: 1, per: "process", settle: s.settle, length: s.processes, lock: lockKind{Names: 2}}
-	all := []scenario{free(2), free(8), {
-		name: "S11w", title: "one lock of 2 names, 8 processes of one goroutine; a hand-off goes to another process",
-		reps: s.reps, main: "handoffs", cell: busy.measure,
-		columns: []column{
-			{"handoffs", "hand-offs/s", 0}, {"acquisitions", "acquisitions/s", 0}, {"requests", "requests/hand-off", 2},
-			{"jain", "Jain", 3}, {"max wait", "max wait ms", 1}, {failedKey, "failed", 0},
-		},
-	}}
+	contended := func(names int) scenario {
+		busy := clientGroup{processes: 8, clients: 8, goroutines: 1, per: "process", settle: s.settle, length: s.processes, lock: lockKind{Names: names}}
+		return scenario{
+			name:  fmt.Sprintf("S11w-%d", names),
+			title: fmt.Sprintf("one lock of %d names, 8 processes of one goroutine; a hand-off goes to another process", names),
+			reps:  s.reps, main: "handoffs", cell: busy.measure,
+			columns: []column{
+				{"handoffs", "hand-offs/s", 0}, {"acquisitions", "acquisitions/s", 0}, {"requests", "requests/hand-off", 2},
+				{"jain", "Jain", 3}, {"max wait", "max wait ms", 1}, {failedKey, "failed", 0},
+			},
+		}
+	}
+	all := []scenario{free(2), free(8), contended(2), contended(8)}
 	for i := range all {
 		all[i].systems = []string{"redislock-tuned", "lockkeeper-rueidis", "lockkeeper-goredis"}
 		all[i].capable = func(sys system) bool { return sys.hasMulti }
