@@ -30,3 +30,21 @@ func TestIdleSchedulerSendsOneRequestAtATime(t *testing.T) {
 		assert.Equal(t, overlaps.Load(), 0)
 	})
 }
+
+func TestIdleJobRenewsItsHistoryAboutOnceAMinute(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := newProcess(t, server, "a", noSkew, Job{Name: "report", When: Every(time.Hour), Run: doNothing})
+		keys := p.scheduler.store.Keys("report")
+		defer p.start().stop()
+		time.Sleep(time.Hour + time.Minute)
+
+		var longestLag time.Duration // of the history's TTL behind the state's
+		for range 60 {
+			time.Sleep(5 * time.Second)
+			longestLag = max(longestLag, server.TTL(keys.State)-server.TTL(keys.Runs))
+		}
+
+		assert.Greater(t, longestLag, 30*time.Second)
+		assert.LessOrEqual(t, longestLag, time.Minute)
+	})
+}

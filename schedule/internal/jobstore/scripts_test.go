@@ -24,7 +24,7 @@ var defaultArgs = map[string][]scriptArg{
 		{"when", "hourly"}, {"isFirstJoin", "0"}, {"keyTtlMs", "100000"}, {"knownLast", "0"},
 		{"recoveryWindowMs", "100000"}, {"missingZonedTick", ""}, {"knownZonedTick", ""}, {"knownStartedMs", "0"},
 		{"knownSwitched", ""}, {"knownPause", ""}, {"claimedTrigger", "0"}, {"knownRun", ""}, {"aliveAttemptId", ""},
-		{"aliveForMs", "0"},
+		{"aliveForMs", "0"}, {"canceledTrigger", "0"}, {"skipsHistory", "0"},
 	},
 	"joblists":   {{"jobsHash", "x"}, {"jobNames", "a b"}, {"maxAgeMs", "100000"}, {"keyTtlMs", "100000"}},
 	"reportloss": {{"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"schedulerId", "x"}, {"keyTtlMs", "100000"}},
@@ -121,6 +121,8 @@ var scriptCases = map[string][]scriptCase{
 			args: argv{"knownSwitched": "5 paused", "knownPause": "{}"}, want: "last=10,switched=US resumed"},
 		{name: "paused by an older release", before: "last=10,pause={}", args: argv{"knownSwitched": "5 resumed"},
 			want: "last=10,pause={},switched=US paused"},
+		{name: "resume before a lost pause is restored", before: "last=5,switched=30000 resumed",
+			args: argv{"knownLast": "10", "knownSwitched": "5 paused"}, want: "last=30,since=30,switched=30000 resumed"},
 		{name: "lost resume", before: "last=10,pause={},switched=5 paused",
 			args: argv{"knownSwitched": "30000 resumed"}, want: "last=30,since=30,switched=30000 resumed"},
 	},
@@ -263,6 +265,43 @@ func TestScriptsReplyAndUpdateState(t *testing.T) {
 				t.Run(batchName+"/"+c.name, func(t *testing.T) { checkBatch(t, server, name, c) })
 			}
 		}
+	}
+}
+
+// join.lua rereads the state only if it knows that it has changed it.
+func TestJoinRepliesWithTheResultingState(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	for _, c := range scriptCases["join"] {
+		t.Run(c.name, func(t *testing.T) {
+			keys, args := c.setUp(t, server, "join", "job")
+
+			reply := evalScript(t, server, "join", keys, args).([]any)
+
+			assert.SliceEqual(t, script.Texts(reply[1]), script.Texts(server.Do(t, "HGETALL", "jobstate")))
+		})
+	}
+}
+
+func TestPollOfIdleJobsRunsTwoCommandsPerJob(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	idle := scriptCase{before: "last=10,when=hourly,>a", args: argv{"skipsHistory": "1"}}
+	const jobs = 5
+	var keys, args []string
+	for i := range jobs {
+		jobKeys, jobArgs := idle.setUp(t, server, "join", strconv.Itoa(i))
+		keys = append(keys, jobKeys...)
+		args = append(args, jobArgs...)
+	}
+	countsPerJob := []string{strconv.Itoa(len(keys) / jobs), strconv.Itoa(len(args) / jobs)}
+	server.Do(t, "CONFIG", "RESETSTAT")
+
+	evalScript(t, server, "joins", keys, append(countsPerJob, args...))
+
+	stats := server.Do(t, "INFO", "commandstats").(string)
+	for command, calls := range map[string]int{"time": 1, "hgetall": jobs, "pexpire": jobs} {
+		assert.Contains(t, stats, fmt.Sprintf("cmdstat_%s:calls=%d,", command, calls))
 	}
 }
 
