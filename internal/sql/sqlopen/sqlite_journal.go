@@ -16,10 +16,15 @@ import (
 
 const (
 	usualWait  = "busy_timeout(5000)"
-	commitWait = "busy_timeout(700)" // a waiting reader polls every 100 ms, so it is out for less than a second
+	commitWait = "busy_timeout(600)" // leaves time for the transaction itself, and for a reader's polls every 100 ms
+	noWait     = "busy_timeout(0)"
 
 	// readersTurn is the pause after a blocked commit, in which the waiting readers acquire their locks.
-	readersTurn = 300 * time.Millisecond
+	readersTurn = 400 * time.Millisecond
+
+	// spillLate raises the size at which a transaction spills its cache to the file from 2 MiB to 32 MiB. From then on,
+	// it keeps readers out: https://sqlite.org/pragma.html#pragma_cache_spill
+	spillLate = "cache_spill(-32768)"
 
 	// statementAttempts lets a statement outside a transaction wait about as long as usualWait.
 	statementAttempts = 5
@@ -56,8 +61,7 @@ func adaptToJournal(ctx context.Context, conn fileConn) (driver.Conn, error) {
 		return conn, nil
 	}
 
-	// A transaction that spills its cache to the file keeps readers out from then on.
-	if _, err := conn.ExecContext(ctx, "PRAGMA cache_spill(OFF)", nil); err != nil {
+	if _, err := conn.ExecContext(ctx, "PRAGMA "+spillLate, nil); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 
@@ -109,6 +113,7 @@ func (c *yieldingConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driv
 	}
 
 	c.isInTransaction = true
+	c.setWait(noWait) // it has the write lock, so only a spill could wait, which SQLite can also skip
 	return &yieldingTx{tx: tx, conn: c, ctx: ctx}, nil
 }
 
@@ -119,10 +124,21 @@ func (c *yieldingConn) commit(ctx context.Context, write func() error) error {
 
 	err := write()
 	if isBusy(err) {
-		_ = backoff.Sleep(ctx, readersTurn, nil) // err is the one to report
+		c.giveReadersATurn(ctx)
 	}
 
 	return err
+}
+
+// giveReadersATurn pauses in an empty transaction. That admits readers, and keeps another worker from starting a blocked
+// commit of its own right away.
+func (c *yieldingConn) giveReadersATurn(ctx context.Context) {
+	c.setWait(noWait)
+	if tx, err := c.fileConn.BeginTx(ctx, driver.TxOptions{}); err == nil { // otherwise, another writer has the lock
+		defer func() { _ = tx.Rollback() }() // it has written nothing
+	}
+
+	_ = backoff.Sleep(ctx, readersTurn, nil) // the caller reports the blocked commit
 }
 
 func (c *yieldingConn) setWait(pragma string) {
@@ -147,5 +163,7 @@ func (t *yieldingTx) Commit() error {
 
 func (t *yieldingTx) Rollback() error {
 	t.conn.isInTransaction = false
+	defer t.conn.setWait(usualWait)
+
 	return t.tx.Rollback()
 }

@@ -1,7 +1,9 @@
 package sqlopen_test
 
 import (
+	"context"
 	"database/sql"
+	"sync"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
@@ -90,19 +92,60 @@ func TestBlockedStatementIsRepeatedAfterReadersHadTheirTurn(t *testing.T) {
 	assert.Equal(t, storetest.QueryValue[int](t, f.app, countRows), 1)
 }
 
-// Spilling the page cache takes an exclusive lock: https://sqlite.org/pragma.html#pragma_cache_spill
-func TestLargeTransactionLetsReadersInUntilItCommits(t *testing.T) {
+// Otherwise, the blocked commits of several workers would keep readers out without a break.
+func TestNoOtherWriterStartsDuringTheReadersTurn(t *testing.T) {
+	testcost.Long(t, "waits for a busy timeout")
+	t.Parallel()
+	f := newSharedFile(t)
+	report := f.startReport()
+	ctx, cancel := context.WithCancel(t.Context())
+	var worker sync.WaitGroup
+	worker.Go(func() {
+		for ctx.Err() == nil {
+			_, _ = f.ours.ExecContext(ctx, "INSERT INTO t VALUES (1)")
+		}
+	})
+	isWriterKeptOut := func() bool {
+		_, err := f.app.Exec("BEGIN IMMEDIATE; ROLLBACK")
+		return err != nil
+	}
+
+	const streak = 5 // more than the start of an attempt could explain
+	seen := 0
+	redistest.WaitFor(t, "readers get in, but writers don't", func() bool {
+		seen++
+		if !isWriterKeptOut() || !f.canRead() {
+			seen = 0
+		}
+		return seen == streak
+	})
+
+	cancel()
+	worker.Wait()
+	require.NoError(t, report.Rollback())
+}
+
+// Spilling the page cache bounds its memory, but takes an exclusive lock.
+func TestOnlyAVeryLargeTransactionKeepsReadersOutBeforeItCommits(t *testing.T) {
 	t.Parallel()
 	f := newSharedFile(t)
 	tx, err := f.ours.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
-
-	const megabytes = 8 // the cache has 2
-	for range megabytes {
-		_, err = tx.Exec("INSERT INTO t VALUES (randomblob(1000000))")
-		require.NoError(t, err)
+	insertMegabytes := func(n int) {
+		for range n {
+			_, err := tx.Exec("INSERT INTO t VALUES (zeroblob(1000000))")
+			require.NoError(t, err)
+		}
 	}
 
-	assert.True(t, f.canRead())
-	assert.NoError(t, tx.Commit())
+	insertMegabytes(8)
+	assert.True(t, f.canRead(), "after 8 MB")
+	insertMegabytes(32)
+	assert.False(t, f.canRead(), "after 40 MB")
+
+	var waitMs int
+	require.NoError(t, tx.QueryRow("PRAGMA busy_timeout").Scan(&waitMs))
+	assert.Equal(t, waitMs, 0, "a spill must not wait for readers")
+	require.NoError(t, tx.Rollback())
+	assert.Equal(t, storetest.QueryValue[int](t, f.ours, "PRAGMA busy_timeout"), 5000, "after the rollback")
 }

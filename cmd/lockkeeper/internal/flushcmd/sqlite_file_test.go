@@ -129,25 +129,30 @@ func TestWorkerWaitsForTheApplicationsFile(t *testing.T) {
 	worker.WaitForLog("term began")
 }
 
-func TestJobIsNotBoundToAFileWithOnlyLockkeepersTables(t *testing.T) {
+func TestJobIsNotBoundToAFileWithoutTheApplicationsTables(t *testing.T) {
 	t.Parallel()
-	env := clitest.NewFlushEnv(t, "")
-	writeConfig(env, "mappings:\n"+applicationTable)
-	env.Flush("migrate").Assert(t, cli.ExitFailed, "", "created a new SQLite file")
-	stray := env.Database + " has only Lockkeeper's own tables"
+	for name, mappings := range map[string]string{"no table of its own": applicationTable, "own table": ownTable + applicationTable} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := clitest.NewFlushEnv(t, "")
+			writeConfig(env, "mappings:\n"+mappings)
+			env.Flush("migrate").Assert(t, cli.ExitFailed, "", "created a new SQLite file")
+			stray := env.Database + " has no table of your application"
 
-	env.Flush("load").Assert(t, cli.ExitUnavailable, "", stray)
-	worker := startWorker(env)
-	worker.WaitForLog(stray)
-	assertReply(env, int64(0), "HEXISTS", "lockkeeper:flush:{players}:control", "database")
+			env.Flush("load").Assert(t, cli.ExitUnavailable, "", stray)
+			worker := startWorker(env)
+			worker.WaitForLog(stray)
+			assertReply(env, int64(0), "HEXISTS", "lockkeeper:flush:{players}:control", "database")
 
-	app := clitest.OpenDatabase(t, env.Database)
-	storetest.Exec(t, app, "PRAGMA busy_timeout = 60000; "+createTableB)
-	worker.WaitForLog("term began")
-	worker.Stop()
+			app := clitest.OpenDatabase(t, env.Database)
+			storetest.Exec(t, app, createTableB)
+			worker.WaitForLog("term began")
+			worker.Stop()
 
-	storetest.Exec(t, app, "DROP TABLE b")
-	startActiveWorker(env) // the job has run here
+			storetest.Exec(t, app, "DROP TABLE b")
+			startActiveWorker(env) // the job has run here
+		})
+	}
 }
 
 func TestCommandsThatOnlyLookLeaveTheFileAndItsDirectoryAlone(t *testing.T) {

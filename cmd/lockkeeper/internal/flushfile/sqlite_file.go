@@ -2,8 +2,10 @@ package flushfile
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -63,8 +65,8 @@ func (j *Definition) chooseCreation(ctx context.Context, purpose Purpose) (sqlop
 
 const checkThePath = "check the path and the working directory"
 
-// CreatesAllTables reports whether a job on SQLite needs no table of an application.
-func (j *Definition) CreatesAllTables(ctx context.Context) bool {
+// createdTables returns the set of the tables that have create: true.
+func (j *Definition) createdTables() map[string]bool {
 	created := make(map[string]bool)
 	for i := range j.Mappings {
 		if m := &j.Mappings[i]; m.Create {
@@ -72,6 +74,12 @@ func (j *Definition) CreatesAllTables(ctx context.Context) bool {
 		}
 	}
 
+	return created
+}
+
+// CreatesAllTables reports whether a job on SQLite needs no table of an application.
+func (j *Definition) CreatesAllTables(ctx context.Context) bool {
+	created := j.createdTables()
 	hasStatements := func(m flush.Mapping) bool { return m.SQL != nil }
 	needsOtherTable := func(m flush.Mapping) bool { return !hasStatements(m) && !created[m.Table] }
 	if len(created) == 0 || slices.ContainsFunc(j.Mappings, needsOtherTable) {
@@ -94,18 +102,12 @@ func (j *Definition) hasTablesForStatements(ctx context.Context) bool {
 	return err == nil || !strings.Contains(err.Error(), "no such table")
 }
 
-// checkNotStray rejects an SQLite file that has only Lockkeeper's own tables, unless the job has run there.
+// checkNotStray rejects an SQLite file that has none of the tables that the job needs to find there, unless the job has
+// run there. A migration in the wrong directory leaves such a file.
 func (s *Sink) checkNotStray(ctx context.Context) error {
 	j := s.job
 	if j.Target.Kind() != sqlfence.SQLite {
 		return nil
-	}
-
-	const query = `SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
-		AND name NOT IN ('lockkeeper_fence', 'lockkeeper_taken', 'lockkeeper_parked'))`
-	var hasOtherTables bool
-	if err := s.DB.QueryRowContext(ctx, query).Scan(&hasOtherTables); err != nil || hasOtherTables {
-		return err
 	}
 
 	claim, err := s.Current(ctx, j.Job)
@@ -113,10 +115,24 @@ func (s *Sink) checkNotStray(ctx context.Context) error {
 		return err
 	}
 
-	remedy := checkThePath + ", or let your application create its tables"
-	if j.CreatesAllTables(ctx) {
-		remedy = "to create the job's tables, run " + j.Command("migrate")
+	ignored := []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
+	problem := "has none of the job's tables; to create them, run " + j.Command("migrate")
+	if !j.CreatesAllTables(ctx) {
+		ignored = slices.AppendSeq(ignored, maps.Keys(j.createdTables()))
+		problem = "has no table of your application; " + checkThePath + ", or let your application create its tables"
 	}
 
-	return fmt.Errorf("%s has only Lockkeeper's own tables; %s", j.Target.AbsolutePath(), remedy)
+	ignoredJSON, err := json.Marshal(ignored)
+	if err != nil {
+		return err
+	}
+
+	const query = `SELECT EXISTS (SELECT 1 FROM sqlite_schema
+		WHERE type = 'table' AND name NOT GLOB 'sqlite_*' AND name NOT IN (SELECT value FROM json_each(?)))`
+	var hasOtherTables bool
+	if err := s.DB.QueryRowContext(ctx, query, string(ignoredJSON)).Scan(&hasOtherTables); err != nil || hasOtherTables {
+		return err
+	}
+
+	return errors.New(j.Target.AbsolutePath() + " " + problem)
 }
