@@ -48,6 +48,11 @@ func checkMappings(f *Facts) (findings []Finding) {
 			finding.Code = Code(flushstate.FormatCode(found.Code, found.Mapping, found.Column))
 		}
 
+		if found.Mapping != "" {
+			finding.mapping = found.Mapping
+			finding.template = templateOf(found, job.Mappings[found.Mapping])
+		}
+
 		if found.Kind == flushstate.KindIncomplete && found.Remedy == "" {
 			finding.Fix = "to examine more of the job's data, preview its writes"
 			finding.Commands = []string{f.FlushOrigin.Command("plan")}

@@ -20,6 +20,7 @@ const jobTimeout = 15 * time.Second
 // A FlushJob holds what flush check, plan and status know about the job in the config file.
 type FlushJob struct {
 	Name        string
+	Mappings    map[string]flush.Mapping // by name
 	Findings    []flush.Finding
 	FindingsErr error
 	Databases   string         // see cli.Server.DescribeDatabases
@@ -50,7 +51,11 @@ func inspectFlushJob(ctx context.Context, a *cli.App, s *cli.Server, conn lockke
 		return &FlushJob{Name: j.Job, FindingsErr: err, StatusErr: err}
 	}
 
-	job := &FlushJob{Name: j.Job, Databases: s.DescribeDatabases(ctx)}
+	job := &FlushJob{Name: j.Job, Mappings: make(map[string]flush.Mapping), Databases: s.DescribeDatabases(ctx)}
+	for i, name := range flush.Names(j.Mappings) {
+		job.Mappings[name] = j.Mappings[i]
+	}
+
 	job.StatusErr = withObserver(ctx, a, conn, j.TTL, func(locks *lockkeeper.Client) error {
 		lock, err := locks.Inspect(ctx, flush.LockName(j.Job))
 		if err != nil {

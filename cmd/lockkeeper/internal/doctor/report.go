@@ -35,6 +35,9 @@ type Finding struct {
 
 	brief            string // printed after the name of a passing check in the text report
 	failsHealthCheck bool   // it repeats a state for which status --check fails
+
+	mapping  string   // the flush mapping that it is about, if any
+	template template // set with mapping
 }
 
 // A Report holds the findings of all checks. Its JSON encoding is a public interface.
