@@ -1,6 +1,9 @@
 package worker
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // PassOnce runs a single pass. Unlike Pass, it doesn't scan first, or wait for locked and missing rows.
 func (s *Session) PassOnce(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx, untilIdle) }
@@ -11,3 +14,6 @@ func (s *Session) SkipEntryRetryDelay() {
 		s.consumer.SynchronizeSoon()
 	}
 }
+
+// DelayAfterPass returns how long Run would sleep after the last pass, if that succeeded.
+func (s *Session) DelayAfterPass() time.Duration { return s.delayAfterPass(nil) }

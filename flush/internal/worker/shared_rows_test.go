@@ -8,11 +8,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -240,4 +242,75 @@ func TestFirstDeleteSeesTwinThatIsNotMarkedYet(t *testing.T) {
 
 		env.WaitForRows("SELECT nick, note FROM u", "new kept")
 	})
+}
+
+// With recheck, the worker skips the entries that it has already written, but this one's row is deleted with its twin.
+func TestDeleteRewritesUnchangedEntriesOfTwin(t *testing.T) {
+	t.Parallel()
+	scores := flush.Mapping{
+		Each: &flush.Each{Name: "{game}"}, Recheck: time.Hour,
+		Key: flushtest.Columns("id text", "game int64"), Columns: flushtest.Columns("score int64 value"),
+	}
+	env := newCaseInsensitiveEnv(t, storetest.NewDatabase(t, "SQLite"), scores,
+		"game BIGINT NOT NULL, score BIGINT, PRIMARY KEY (id, game)")
+	env.Do("HSET", "user:bob", "1", "10")
+	env.StartWorker("worker", env.Sink, nil)
+	env.WaitForRows("SELECT score FROM u", "10")
+	env.WaitForScans()
+	env.Do("HSET", "user:Bob", "1", "20")
+	env.WaitForRows("SELECT id, score FROM u", "bob 20")
+	env.WaitForStatus("both keys are flushed", flushtest.IsFlushed)
+
+	env.Do("DEL", "user:bob")
+
+	env.WaitForRows("SELECT id, score FROM u", "Bob 20")
+}
+
+func TestPauseDuringBatchStopsSearchForTwins(t *testing.T) {
+	t.Parallel()
+	members := flush.Mapping{
+		Source: flush.Sets, Each: &flush.Each{Name: "{member}"}, Key: flushtest.Columns("id text", "member int64"),
+	}
+	env := newCaseInsensitiveEnv(t, storetest.NewDatabase(t, "SQLite"), members,
+		"member BIGINT NOT NULL, PRIMARY KEY (id, member)")
+	var pausesOnRead atomic.Bool
+	conn := scriptSpy{NoDeadlineConn: env.Conn, before: func(keys []string) {
+		if slices.Contains(keys, "user:bob") && pausesOnRead.CompareAndSwap(true, false) {
+			assert.NoError(t, env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "u"}))
+		}
+	}}
+	worker := newStepper(env, env.Begin(env.NewEngine(conn, nil)))
+	env.DoMarked("user:bob", "SADD", "1")
+	env.DoMarked("user:Bob", "SADD", "2")
+	worker.passUntilNoBacklog()
+	env.DoMarked("user:bob", "SADD", "3")
+	worker.passUntilNoBacklog()
+
+	env.DeleteMarked("user:bob")
+	pausesOnRead.Store(true)
+	env.RequireNoError(worker.pass())
+
+	env.AssertPauses("u")
+	assert.Equal(t, env.ReadStatus().Dirty, 1, "dirty keys, which must not include the twin")
+
+	env.Resume("u")
+	worker.passUntilNoBacklog()
+	env.AssertRows("SELECT member FROM u", "2")
+}
+
+func TestTwinIsRewrittenWithoutWaitingForInterval(t *testing.T) {
+	t.Parallel()
+	env := newUserEnv(t, storetest.NewDatabase(t, "SQLite"))
+	env.Config.Interval = time.Hour
+	worker := newStepper(env, env.NewSession())
+	for _, id := range []string{"bob", "Bob"} {
+		env.SetMarked("user:"+id, "nick", id)
+		worker.passUntilNoBacklog()
+	}
+	require.Equal(t, worker.session.DelayAfterPass(), time.Hour)
+
+	env.DeleteMarked("user:Bob")
+	env.RequireNoError(worker.pass())
+
+	assert.Equal(t, worker.session.DelayAfterPass(), 0)
 }
