@@ -270,12 +270,17 @@ type rowExecutor func(ctx context.Context, i int, row, args []any) error
 // runRowByRow runs all statements for the first row, then for the second, and so on.
 func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec rowExecutor) error {
 	var args []any
-	for _, row := range rows {
+	for n, row := range rows {
 		for i, stmt := range r.parsed {
 			args = r.appendArguments(args[:0], stmt, row)
-			if err := exec(ctx, i, row, args); err != nil {
-				return usersql.InStatement(i, err)
+			err := usersql.InStatement(i, exec(ctx, i, row, args))
+			if err == nil {
+				continue
 			}
+			if len(rows) == 1 {
+				return err // MySQL may send any one row of a batch by itself, so its index is unknown
+			}
+			return RowError{error: err, Row: n}
 		}
 	}
 	return nil

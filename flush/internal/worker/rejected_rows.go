@@ -60,11 +60,11 @@ func (s *Session) handleSchemaError(ctx context.Context, b *pendingBatch, tx txR
 	return s.writeChanges(ctx, b, tx.changes)
 }
 
-// isolateRejected postpones or parks the change that made a transaction fail. The database doesn't say which one
-// it rejected, so the changes are bisected until one fails on its own.
+// isolateRejected postpones or parks the change that made a transaction fail. The changes are split until one fails
+// on its own.
 func (s *Session) isolateRejected(ctx context.Context, b *pendingBatch, tx txResult, class dialect.Class) error {
 	if len(tx.changes) > 1 {
-		return s.writeHalves(ctx, b, tx.changes)
+		return s.writeInParts(ctx, b, tx)
 	}
 
 	change := &tx.changes[0]
@@ -95,6 +95,39 @@ func (s *Session) isolateRejected(ctx context.Context, b *pendingBatch, tx txRes
 		return s.writeChanges(ctx, b, []batch.Change{*change})
 	}
 	return s.retryOrParkDirtyKey(ctx, b, change, rejected)
+}
+
+// writeInParts splits the changes of a rejected transaction around the one that its error points to, or else in halves,
+// and writes the parts in order.
+func (s *Session) writeInParts(ctx context.Context, b *pendingBatch, tx txResult) error {
+	suspect, ok := s.findSuspect(tx)
+	if !ok {
+		return s.writeHalves(ctx, b, tx.changes)
+	}
+
+	if err := s.writeChanges(ctx, b, tx.changes[:suspect]); err != nil {
+		return err
+	}
+	if err := s.writeChanges(ctx, b, tx.changes[suspect:suspect+1]); err != nil {
+		return err
+	}
+	rest := tx.changes[suspect+1:]
+	if suspect < len(tx.changes)/4 {
+		// Otherwise, a long run of rejected changes would resend nearly the whole batch for each of them.
+		return s.writeHalves(ctx, b, rest)
+	}
+	return s.writeChanges(ctx, b, rest)
+}
+
+func (s *Session) findSuspect(tx txResult) (index int, ok bool) {
+	if s.sink.SQL == nil {
+		return 0, false
+	}
+	mapping := ""
+	if failure := s.sink.AsTableError(tx.err); failure != nil {
+		mapping = failure.Table
+	}
+	return s.sink.SQL.FindSuspect(tx.changes, mapping, tx.err)
 }
 
 // flagForParking makes the next transaction with this consumed entry store it in lockkeeper_parked.

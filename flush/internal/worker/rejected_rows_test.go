@@ -2,6 +2,7 @@ package worker_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -249,6 +251,77 @@ func TestRowsWithoutParentsDoNotHoldUpOthers(t *testing.T) {
 				return flushtest.IsFlushed(env.ReadStatus())
 			})
 			env.AssertRows("SELECT count(*) FROM child", "3000")
+		})
+	}
+}
+
+func TestRejectedEntriesOfSQLQueueTakeFewTransactions(t *testing.T) {
+	t.Parallel()
+	const entries = 400
+	const scattered = "n % 100 == 37"
+	for _, c := range []struct {
+		name, database, constraint string
+		isBad                      string // a Lua condition on the entry's number
+		value                      string // what the statement inserts as score, which is -n for a bad entry and else 1
+		isLong                     bool
+		maxPerBadEntry             int // transactions
+	}{
+		{
+			name: "quoted row", database: "PostgreSQL", constraint: "CHECK (score > 0)",
+			isBad: scattered, value: ":score", maxPerBadEntry: 5,
+		},
+		{
+			name: "row by row", database: "SQLite", constraint: "CHECK (score > 0)",
+			isBad: scattered, value: ":score", maxPerBadEntry: 5,
+		},
+		{
+			name: "rejected commit", database: "PostgreSQL", constraint: "REFERENCES scores INITIALLY DEFERRED",
+			isBad: scattered, value: ":score", isLong: true, maxPerBadEntry: 5,
+		},
+		{
+			name: "first, last and consecutive entries", database: "PostgreSQL", constraint: "CHECK (score > 0)",
+			isBad: "n <= 30 or n == 400", value: ":score", isLong: true, maxPerBadEntry: 4,
+		},
+		{
+			// The key -37 is reported as 137, which is the number of a valid entry.
+			name: "error points to a valid entry", database: "PostgreSQL", constraint: "REFERENCES scores",
+			isBad: "n == 37", value: "CASE WHEN :score < 0 THEN 100 - :score ELSE 1 END", isLong: true, maxPerBadEntry: 15,
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			if c.isLong {
+				testcost.Long(t, "more kinds of rejected entries")
+			}
+			env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, c.database), flushtest.StartRedis(t), flush.Mapping{
+				Name: "games", Keys: "games", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
+				Values: flushtest.Columns("n int64", "score int64"),
+				SQL:    []string{"INSERT INTO games SELECT count(*), :n, " + c.value + " FROM games"},
+			})
+			env.Exec("CREATE TABLE scores (id bigint PRIMARY KEY)", "INSERT INTO scores VALUES (1)",
+				"CREATE TABLE games (place bigint, n bigint, score bigint "+c.constraint+")")
+			env.Do("EVAL", `for n = 1, ARGV[1] do
+				local isBad = `+c.isBad+`
+				redis.call('RPUSH', 'games', cjson.encode({n = n, score = isBad and -n or 1}))
+				if not isBad then redis.call('RPUSH', 'valid', n) end
+			end`, 0, entries)
+			valid := env.Redis.LRange(t.Context(), "valid", 0, -1).Val()
+			bad := entries - len(valid)
+			transactions, sent := 0, 0
+			session := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
+				cfg.Batch = entries
+				cfg.Trace.Transaction = func(tx flush.TransactionTrace) {
+					transactions++
+					sent += tx.Tables["games"].Taken
+				}
+			}))
+
+			env.PassUntilIdle(session)
+
+			env.AssertRows("SELECT n FROM games ORDER BY place", strings.Join(valid, ";"))
+			env.AssertRows("SELECT count(*) FROM lockkeeper_parked", fmt.Sprint(bad))
+			assert.LessOrEqual(t, transactions, 1+bad*c.maxPerBadEntry, "transactions")
+			assert.LessOrEqual(t, sent, 10*entries, "entries sent to the database")
 		})
 	}
 }
