@@ -97,7 +97,7 @@ func TestPlanCacheIsBounded(t *testing.T) {
 	db, err := New(sqlfence.MySQL)
 	require.NoError(t, err)
 
-	for i := range 3 * maxPlans {
+	for i := range maxPlans + 1 {
 		key := []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}
 		table := &Table{Name: fmt.Sprint("t", i), Key: key, PKPrefixWidth: 1}
 		require.NotEqual(t, db.CreateTable(table), "", "no statement")

@@ -255,6 +255,11 @@ ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION` + highRowLimit
 	return text, s.catalogArgs(info)
 }
 
+func (s mysql) readTraits(ctx context.Context, q Queryer, info *tableInfo) error {
+	text, args := s.traitsQuery(info)
+	return query(ctx, q, info.scanTrait, text, args...)
+}
+
 // traitsQuery returns a query for the table's auto-increment columns and triggers. Each row is a trait and a detail:
 //
 //	'id'       order_id         an auto-increment or sequence column

@@ -4,11 +4,11 @@ import "github.com/lockkeeper/lockkeeper/sqlfence"
 
 // servers lists the supported databases. If all reject a user's statement, the first one's error is reported.
 var servers = []struct {
-	dialect sqlfence.Dialect
-	server  server
+	dialect   sqlfence.Dialect
+	newServer func() server // each DB has its own, because a server may cache the catalog
 }{
-	{dialect: sqlfence.Postgres, server: postgres{}},
-	{dialect: sqlfence.MySQL, server: mysql{}},
-	{dialect: sqlfence.MariaDB, server: mysql{isMariaDB: true}},
-	{dialect: sqlfence.SQLite, server: sqlite{}},
+	{dialect: sqlfence.Postgres, newServer: func() server { return postgres{} }},
+	{dialect: sqlfence.MySQL, newServer: func() server { return mysql{} }},
+	{dialect: sqlfence.MariaDB, newServer: func() server { return mysql{isMariaDB: true} }},
+	{dialect: sqlfence.SQLite, newServer: newSQLite},
 }

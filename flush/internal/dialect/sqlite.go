@@ -3,6 +3,7 @@ package dialect
 import (
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -11,7 +12,12 @@ import (
 )
 
 // sqlite writes with short multi-row VALUES statements, which are prepared once per transaction.
-type sqlite struct{ valueLists }
+type sqlite struct {
+	valueLists
+	schema *atomic.Pointer[sqliteSchema] // see sqlite_schema.go
+}
+
+func newSQLite() server { return sqlite{schema: new(atomic.Pointer[sqliteSchema])} }
 
 var sqliteFacts = facts{
 	syntax:         usersql.Syntax{BacktickQuotes: true, BracketQuotes: true, AtPlaceholders: true},

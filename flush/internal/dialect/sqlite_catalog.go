@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -13,13 +14,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// conflictClause says that a constraint may have ON CONFLICT. Only SQLite has this trait, with an empty detail.
-const conflictClause trait = "conflict"
-
-// sqliteColumnsQuery selects one row for each column of the table or view ?1.
+// sqliteColumnsQuery selects one row for each column of the table or view ?1. ?2 says whether it is a view.
 const sqliteColumnsQuery = `SELECT name, type, ` + sqliteIsNotNull + `, ` + sqliteIsComputed + `, ` +
 	sqliteNumberInKey + `,
-  ` + sqliteIsView + `,
+  ?2,
   ` + sqliteHasDefault + `
 FROM pragma_table_xinfo(?1)`
 
@@ -29,7 +27,6 @@ const (
 	sqliteIsComputed = `hidden IN (2, 3)`
 
 	sqliteNumberInKey = `pk` // counts from 1, and is 0 outside the primary key
-	sqliteIsView      = `EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1))`
 
 	// A primary key without an index is the rowid, which SQLite fills in.
 	sqliteIsRowID    = `(pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))`
@@ -38,6 +35,12 @@ const (
 
 // readColumns reads the columns and the primary key of a table or view.
 func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
+	traits, err := s.traitsOf(ctx, q, info.table.Name)
+	if err != nil {
+		return err
+	}
+	isView := len(traits[viewTrait]) > 0
+
 	primaryByNumber := make(map[int]string)
 	scan := func(rows *sql.Rows) error {
 		var c columnInfo
@@ -56,7 +59,7 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 		}
 		return nil
 	}
-	if err := query(ctx, q, scan, sqliteColumnsQuery, info.table.Name); err != nil {
+	if err := query(ctx, q, scan, sqliteColumnsQuery, info.table.Name, isView); err != nil {
 		return err
 	}
 
@@ -66,48 +69,16 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	return nil
 }
 
-// traitsQuery selects (trait, detail) pairs. SQLite only records traits in the text of CREATE statements, so the
-// query matches patterns and can report too much.
-//
-//	In SQL       In Go            Selected for
-//	'id'         idColumn         an INTEGER PRIMARY KEY AUTOINCREMENT
-//	'collate'    namedCollation   any COLLATE
-//	'conflict'   conflictClause   any ON CONFLICT
-//	'deletes'    deleteTrigger    a DELETE trigger
-//	'writes'     writeTrigger     an INSERT or UPDATE trigger
-//	'update'     updateTrigger    every trigger, since each is assumed to be able to change an update
-func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
-	const (
-		autoIncrementKey = "SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c\n" +
-			"WHERE s.type = 'table' AND lower(s.name) = lower(?1) " +
-			"AND s.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1 AND upper(c.type) = 'INTEGER'"
-
-		collations = "SELECT 'collate', '' FROM sqlite_schema " +
-			"WHERE lower(tbl_name) = lower(?1) AND sql LIKE '%COLLATE%'"
-
-		// [^A-Z_] is a word boundary, so this matches "UNIQUE ON CONFLICT IGNORE" but not a column on_conflict.
-		conflictClauses = "SELECT 'conflict', '' FROM sqlite_schema " +
-			"WHERE type = 'table' AND lower(name) = lower(?1) AND upper(sql) GLOB '*ON*[^A-Z_]CONFLICT[^A-Z_]*'"
-
-		triggersByEvent = "SELECT iif(" + sqliteIsDeleteTrigger + ", 'deletes', 'writes'), sql" + sqliteFromTriggers
-		updateTriggers  = "SELECT 'update', sql" + sqliteFromTriggers
-	)
-
-	selects := []string{autoIncrementKey, collations, conflictClauses, triggersByEvent, updateTriggers}
-	return strings.Join(selects, "\nUNION ALL "), []any{info.table.Name}
+func (s sqlite) readTraits(ctx context.Context, q Queryer, info *tableInfo) error {
+	traits, err := s.traitsOf(ctx, q, info.table.Name)
+	maps.Copy(info.traits, traits)
+	return err
 }
-
-const (
-	sqliteFromTriggers = " FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)"
-
-	// The pattern matches "CREATE TRIGGER t AFTER DELETE ON users BEGIN ...".
-	sqliteIsDeleteTrigger = "upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*'"
-)
 
 // writeTargetsQuery omits DELETE triggers.
 func (sqlite) writeTargetsQuery(info *tableInfo) (string, []any) {
-	const text = "SELECT 'schema', 'main' UNION ALL SELECT 'trigger', sql" +
-		sqliteFromTriggers + " AND NOT (" + sqliteIsDeleteTrigger + ")"
+	const text = "SELECT 'schema', 'main' UNION ALL SELECT 'trigger', sql FROM sqlite_schema " +
+		"WHERE type = 'trigger' AND lower(tbl_name) = lower(?1) AND NOT (" + sqliteIsDeleteTrigger + ")"
 	return text, []any{withoutSchema(info.table.Name)}
 }
 
@@ -115,7 +86,8 @@ func (sqlite) writeTargetsQuery(info *tableInfo) (string, []any) {
 // that covers all rows. The primary key is added separately, because a rowid has no entry in the index list.
 func (sqlite) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS k
-WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCADE' ORDER BY 1`
+WHERE s.rowid IN (` + commaList(info.traits[cascadingChild]) + `)
+  AND lower(k."table") = lower(?) AND k.on_delete = 'CASCADE' ORDER BY 1`
 
 	indexed = "SELECT coalesce(x.name, '') FROM pragma_index_list(?1) AS l, pragma_index_info(l.name) AS x " +
 		"WHERE x.seqno = 0 AND NOT l.partial\n" +

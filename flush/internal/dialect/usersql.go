@@ -36,7 +36,7 @@ func UnusedValues(texts, names []string) []string {
 func findUsedParameters(texts, names []string) map[string]bool {
 	used := make(map[string]bool)
 	for _, known := range servers {
-		statements, err := usersql.Parse(&known.server.facts().syntax, texts, names)
+		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
 		if err != nil {
 			continue // the statements may be written for another database
 		}
@@ -55,7 +55,7 @@ func CheckStatements(texts, names []string) error {
 	hasBackticks := strings.Contains(strings.Join(texts, ""), "`")
 	var reported error
 	for _, known := range servers {
-		syntax := &known.server.facts().syntax
+		syntax := &known.newServer().facts().syntax
 		_, err := usersql.Parse(syntax, texts, names)
 		if err == nil {
 			return nil
