@@ -24,13 +24,13 @@ func WouldChange(c ledger.Control, routes route.Routes) bool {
 
 // findUnsafeChange compares a mapping with its recorded meaning. If its exact patterns aren't recorded, it is
 // compared with the newest meaning whose Redis keys it takes over.
-func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason explanation, isUnsafe bool) {
+func (rec *indexedRecord) findUnsafeChange(r *route.Route, routes route.Routes) (reason explanation, isUnsafe bool) {
 	current := Of(r)
 	if recorded, found := rec.lookup(&current); found {
 		return compareMeanings(recorded, &current)
 	}
 
-	for _, before := range slices.Backward(rec) {
+	for _, before := range slices.Backward(rec.record) {
 		redisKey, overlaps := current.findSharedKey(&before)
 		if !overlaps || !isRoutedTo(r, redisKey, routes) {
 			continue

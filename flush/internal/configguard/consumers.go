@@ -27,8 +27,9 @@ func (rv *Reviewer) FindConsumers(
 
 	var consumers []Consumer
 	collect := func(jobName string, meanings []Meaning) {
+		rec := record(meanings).indexed()
 		for _, r := range routes {
-			if keys, found := record(meanings).findConsumedPattern(r, rv.job.Routes); found {
+			if keys, found := rec.findConsumedPattern(r, rv.job.Routes); found {
 				consumers = append(consumers, Consumer{Job: jobName, Keys: keys})
 			}
 		}
@@ -45,12 +46,12 @@ func (rv *Reviewer) FindConsumers(
 }
 
 // findConsumedPattern returns the key pattern of a take mapping in rec that reads the same data as r, one of routes.
-func (rec record) findConsumedPattern(r *route.Route, routes route.Routes) (keys string, found bool) {
+func (rec *indexedRecord) findConsumedPattern(r *route.Route, routes route.Routes) (keys string, found bool) {
 	ours := Of(r)
 	if recorded, found := rec.lookup(&ours); found && !recorded.IsTaken {
 		return "", false // that job copies the keys too, even if a broader pattern has take
 	}
-	for _, m := range rec {
+	for _, m := range rec.record {
 		theirs := m.withKnownTakenFields()
 		redisKey, overlaps := ours.findSharedKey(&theirs)
 		if theirs.IsTaken && overlaps && isRoutedTo(r, redisKey, routes) {

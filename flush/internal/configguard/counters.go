@@ -94,10 +94,13 @@ func (rv *Reviewer) HasConsumed(ctx context.Context, c ledger.Control, r *route.
 			return false, err
 		}
 	}
-	return rv.hasConsumed(c, readRecord(c, rv.job.Routes), r), nil
+	if rv.decoded == nil || rv.decodedFrom != c.Meanings() {
+		rv.decoded, rv.decodedFrom = readRecord(c, nil), c.Meanings()
+	}
+	return rv.hasConsumed(c, rv.decoded, r), nil
 }
 
-func (rv *Reviewer) hasConsumed(c ledger.Control, rec record, r *route.Route) bool {
+func (rv *Reviewer) hasConsumed(c ledger.Control, rec *indexedRecord, r *route.Route) bool {
 	current := Of(r)
 	_, hasMoved := rv.registry.findFormerConsumer(&current)
 	hasLostData := c.IsHalted() || c.Generation() > 0
@@ -213,7 +216,7 @@ func (check *counterCheck) describe() string {
 }
 
 // recordFoundDeltas updates rec in place with what the checks have found.
-func (rv *Reviewer) recordFoundDeltas(rec record) {
+func (rv *Reviewer) recordFoundDeltas(rec *indexedRecord) {
 	for r, check := range rv.counterChecks {
 		if check.hasFoundDeltas() {
 			rec.assumeDeltas(r, check)
@@ -223,7 +226,7 @@ func (rv *Reviewer) recordFoundDeltas(rec record) {
 
 // assumeDeltas corrects the recorded meaning of a mapping whose check has found deltas. Its other new columns become
 // unknown again, so that they may get "merge: add" in the same edit.
-func (rec record) assumeDeltas(r *route.Route, check *counterCheck) {
+func (rec *indexedRecord) assumeDeltas(r *route.Route, check *counterCheck) {
 	current := Of(r)
 	recorded, found := rec.lookup(&current)
 	if !found {
@@ -239,7 +242,7 @@ func (rec record) assumeDeltas(r *route.Route, check *counterCheck) {
 
 // dropAssumedDeltas undoes assumeDeltas for the columns that have since been given a rule such as "merge: replace".
 // Only the pause tells an assumed delta from one that a worker has added to its totals.
-func (rec record) dropAssumedDeltas(r *route.Route, pause ledger.Pause) {
+func (rec *indexedRecord) dropAssumedDeltas(r *route.Route, pause ledger.Pause) {
 	current := Of(r)
 	recorded, found := rec.lookup(&current)
 	if !found {

@@ -18,7 +18,7 @@ type edit struct {
 }
 
 // findEdit determines which erasing fields a mapping has gained and lost since it was recorded.
-func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, current *Meaning) edit {
+func (rv *Reviewer) findEdit(c ledger.Control, rec *indexedRecord, r *route.Route, current *Meaning) edit {
 	if former, isKnown := rec.findFormerErasing(current, rv.job.Routes); isKnown {
 		return newEdit(r, former)
 	}
@@ -73,7 +73,7 @@ func newEdit(r *route.Route, former []string) edit {
 }
 
 // findFormerErasing returns a mapping's erasing fields before its latest edit.
-func (rec record) findFormerErasing(current *Meaning, routes route.Routes) (fields []string, isKnown bool) {
+func (rec *indexedRecord) findFormerErasing(current *Meaning, routes route.Routes) (fields []string, isKnown bool) {
 	before, found := rec.findPredecessor(current, routes)
 	if !found {
 		return nil, false
@@ -86,7 +86,7 @@ func (rec record) findFormerErasing(current *Meaning, routes route.Routes) (fiel
 }
 
 // findPredecessor returns the meaning that a mapping had before its latest edit.
-func (rec record) findPredecessor(current *Meaning, routes route.Routes) (before *Meaning, found bool) {
+func (rec *indexedRecord) findPredecessor(current *Meaning, routes route.Routes) (before *Meaning, found bool) {
 	if recorded, found := rec.lookup(current); found {
 		return recorded, true
 	}
@@ -94,12 +94,13 @@ func (rec record) findPredecessor(current *Meaning, routes route.Routes) (before
 	// The edit may have replaced all of the mapping's fields, or its key pattern. Use the newest meaning that
 	// has the same patterns or table, and belongs to no current mapping.
 	mappingNames := rec.mappingNamesByIndex(routes)
-	for i := range slices.Backward(rec) {
+	for i := range slices.Backward(rec.record) {
 		if _, inUse := mappingNames[i]; inUse {
 			continue
 		}
-		if rec[i].hasSamePatterns(current) || rec[i].Table == current.Table {
-			return &rec[i], true
+		unused := &rec.record[i]
+		if unused.hasSamePatterns(current) || unused.Table == current.Table {
+			return unused, true
 		}
 	}
 	return nil, false

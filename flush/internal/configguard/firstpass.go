@@ -76,7 +76,7 @@ const (
 const recheckFactor = 10
 
 // updateObjections checks the first pass of each mapping, and stores the results in rv.objections.
-func (rv *Reviewer) updateObjections(ctx context.Context, c ledger.Control, rec record, from entrySource) {
+func (rv *Reviewer) updateObjections(ctx context.Context, c ledger.Control, rec *indexedRecord, from entrySource) {
 	for _, r := range rv.job.Routes {
 		began := time.Now()
 		if began.Before(rv.objections[r].validUntil) {
@@ -94,11 +94,11 @@ func (rv *Reviewer) updateObjections(ctx context.Context, c ledger.Control, rec 
 
 // reviewFirstPass reviews a mapping's new fields, and its deletions if it hasn't deleted from these rows before.
 func (rv *Reviewer) reviewFirstPass(
-	ctx context.Context, c ledger.Control, rec record, r *route.Route, from entrySource,
+	ctx context.Context, c ledger.Control, rec *indexedRecord, r *route.Route, from entrySource,
 ) objection {
 	// A running take mapping supplies entries as it consumes them. One that a review has paused consumes
 	// nothing, so its entries must be searched for, like those of a mapping without take.
-	hasConsumer := r.Take && !isReviewPause(c.Pauses()[r.Name])
+	hasConsumer := r.Take && !isReviewPause(c.MappingPause(r.Name))
 	if !hasConsumer {
 		from = searchRedis
 	}
@@ -115,7 +115,7 @@ func (rv *Reviewer) reviewFirstPass(
 }
 
 // hasDeleteScopeOf reports whether a mapping is recorded as deleting from the same rows as it does now.
-func (rec record) hasDeleteScopeOf(current *Meaning) bool {
+func (rec *indexedRecord) hasDeleteScopeOf(current *Meaning) bool {
 	recorded, found := rec.lookup(current)
 	return found && recorded.DeleteScope == current.DeleteScope
 }

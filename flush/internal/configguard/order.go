@@ -17,7 +17,7 @@ type WriteOrder struct {
 func WriteOrderOf(routes route.Routes) WriteOrder { return newWriteOrder(newRecord(routes)) }
 
 // RecordedWriteOrder returns the WriteOrder of the mappings that the job last ran with.
-func RecordedWriteOrder(c ledger.Control) WriteOrder { return newWriteOrder(readRecord(c, nil)) }
+func RecordedWriteOrder(c ledger.Control) WriteOrder { return newWriteOrder(readRecord(c, nil).record) }
 
 func newWriteOrder(rec record) (o WriteOrder) {
 	for _, m := range rec {

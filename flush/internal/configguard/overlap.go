@@ -35,6 +35,9 @@ func (m *Meaning) sharesSetWith(other Meaning) bool {
 
 // findSharedKey returns an example of a Redis key from which both mappings would read the same data.
 func (m *Meaning) findSharedKey(other *Meaning) (redisKey string, found bool) {
+	if !haveCompatiblePrefixes(m.Keys, other.Keys) {
+		return "", false
+	}
 	typesAreKnown := m.Type != "" && other.Type != ""
 	if typesAreKnown && m.Type != other.Type {
 		return "", false
@@ -43,6 +46,20 @@ func (m *Meaning) findSharedKey(other *Meaning) (redisKey string, found bool) {
 		return "", false
 	}
 	return findCommonMatch(m.parseKeys(), other.parseKeys())
+}
+
+// haveCompatiblePrefixes reports false if two key patterns can't overlap because they begin differently. It spares most
+// pairs of mappings the parsing of their patterns.
+func haveCompatiblePrefixes(a, b string) bool {
+	for i := range min(len(a), len(b)) {
+		if a[i] == '{' || b[i] == '{' {
+			return true
+		}
+		if a[i] != b[i] {
+			return false
+		}
+	}
+	return true
 }
 
 func patternsOverlap(a, b *rows.Pattern) bool {

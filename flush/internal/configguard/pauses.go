@@ -40,7 +40,7 @@ func (u pauseUpdates) endsAny() bool {
 }
 
 // planPauses returns the updates that a review makes to the stored pauses. needed has a pause for each unsafe mapping.
-func (rec record) planPauses(routes route.Routes, stored, needed map[string]ledger.Pause) pauseUpdates {
+func (rec *indexedRecord) planPauses(routes route.Routes, stored, needed map[string]ledger.Pause) pauseUpdates {
 	operatorUpdates := rec.moveOperatorPauses(routes, stored)
 
 	updates := maps.Clone(operatorUpdates)
@@ -73,7 +73,7 @@ func planReviewPauses(stored, needed map[string]ledger.Pause) pauseUpdates {
 //
 // For example, an operator pauses the mapping "player", which is named after its table. Adding a second mapping for
 // that table renames the first to "player:1". Both inherit the pause, and the one stored under "player" ends.
-func (rec record) moveOperatorPauses(routes route.Routes, stored map[string]ledger.Pause) pauseUpdates {
+func (rec *indexedRecord) moveOperatorPauses(routes route.Routes, stored map[string]ledger.Pause) pauseUpdates {
 	updates := make(pauseUpdates)
 	for _, pausedName := range slices.Sorted(maps.Keys(stored)) {
 		p := stored[pausedName]
@@ -94,7 +94,7 @@ func (rec record) moveOperatorPauses(routes route.Routes, stored map[string]ledg
 }
 
 // inheritsPause reports whether the pause p, which is stored under pausedName, applies to r after a config edit.
-func (rec record) inheritsPause(r *route.Route, routes route.Routes, pausedName string, p ledger.Pause) bool {
+func (rec *indexedRecord) inheritsPause(r *route.Route, routes route.Routes, pausedName string, p ledger.Pause) bool {
 	// Either name may be a table's: p.Table is what the operator typed, and a mapping's name defaults to its table.
 	writesPausedTable := strings.EqualFold(r.Table.Name, p.Table) || r.Table.Name == pausedName
 
@@ -110,7 +110,7 @@ func (rec record) inheritsPause(r *route.Route, routes route.Routes, pausedName 
 }
 
 // recordedName returns the name that r had before the config edit, or "" if the edit added it.
-func (rec record) recordedName(r *route.Route) string {
+func (rec *indexedRecord) recordedName(r *route.Route) string {
 	current := Of(r)
 	recorded, found := rec.lookup(&current)
 	if !found || recorded.isRemoved() {

@@ -42,12 +42,13 @@ func (rec record) encode() string {
 
 // readRecord returns a job's record. If the job has only run on a release that stores no meanings, it infers
 // what it can.
-func readRecord(c ledger.Control, routes route.Routes) record {
+func readRecord(c ledger.Control, routes route.Routes) *indexedRecord {
 	if c.Meanings() == "" {
-		return guessRecord(c, routes)
+		return guessRecord(c, routes).indexed()
 	}
-	var rec record
-	_ = json.Unmarshal([]byte(c.Meanings()), &rec) // an unreadable record counts as none
+	var stored record
+	_ = json.Unmarshal([]byte(c.Meanings()), &stored) // an unreadable record counts as none
+	rec := stored.indexed()
 
 	pauses := c.Pauses()
 	for _, r := range routes {
@@ -60,7 +61,7 @@ func readRecord(c ledger.Control, routes route.Routes) record {
 
 // Recorded returns the meanings of the mappings that the job last ran with.
 func Recorded(c ledger.Control) []Meaning {
-	return slices.DeleteFunc(readRecord(c, nil), func(m Meaning) bool { return m.isRemoved() })
+	return slices.DeleteFunc(readRecord(c, nil).record, func(m Meaning) bool { return m.isRemoved() })
 }
 
 // DescribeRecorded returns a fingerprint of the meanings that the job last ran with, for comparison with
@@ -78,7 +79,7 @@ func RestoreRecord(ctx context.Context, jobLedger *ledger.Ledger, routes route.R
 	if err != nil {
 		return err
 	}
-	if !c.IsHalted() || len(readRecord(c, routes)) > 0 {
+	if !c.IsHalted() || len(readRecord(c, routes).record) > 0 {
 		return nil
 	}
 	_, err = jobLedger.RecordReview(ctx, c, ledger.Review{Meanings: newRecord(routes).encode()})
@@ -86,11 +87,12 @@ func RestoreRecord(ctx context.Context, jobLedger *ledger.Ledger, routes route.R
 }
 
 // newRecord returns a record of just these mappings.
-func newRecord(routes route.Routes) (rec record) {
+func newRecord(routes route.Routes) record {
+	rec := record(nil).indexed()
 	for _, r := range routes {
-		rec = rec.with(Of(r))
+		rec.put(Of(r))
 	}
-	return rec
+	return rec.record
 }
 
 // fingerprint encodes the meanings of the current mappings, without the settings that are safe to change.
@@ -123,48 +125,17 @@ func (m *Meaning) clearSafeSettings() {
 	m.ScanDelay = 0
 }
 
-// index returns the index of the meaning that has the same patterns as current and reads some of the same data.
-// The patterns alone aren't enough, because two mappings can read different fields of one hash.
-func (rec record) index(current *Meaning) (i int, found bool) {
-	for i := range rec {
-		if rec[i].hasSamePatterns(current) && rec[i].sharesKeysWith(*current) {
-			return i, true
-		}
-	}
-	return 0, false
-}
-
-// lookup is like index, but returns the recorded meaning itself.
-func (rec record) lookup(current *Meaning) (recorded *Meaning, found bool) {
-	i, found := rec.index(current)
-	if !found {
-		return nil, false
-	}
-	return &rec[i], true
-}
-
 // updated returns the record to store after a review. active has the meanings of the mappings that may run, so a
 // paused mapping keeps its recorded meaning.
 func (rec record) updated(routes route.Routes, active []Meaning) record {
 	// Mark the removed mappings first, so that the active ones can supersede them.
-	rec = rec.renamedFor(routes).trimmed(len(routes))
+	next := rec.renamedFor(routes).trimmed(len(routes)).indexed()
 	for _, m := range active {
-		rec = rec.with(m)
+		next.put(m)
 	}
 
 	// Repeat both steps, because the loop may have replaced meanings or made the record too long.
-	return rec.renamedFor(routes).trimmed(len(routes))
-}
-
-// with returns a copy of the record in which current is added or updated.
-func (rec record) with(current Meaning) record {
-	rec = slices.Clone(rec)
-	if i, found := rec.index(&current); found {
-		rec[i] = current
-		return rec
-	}
-	rec = slices.DeleteFunc(rec, current.supersedes)
-	return append(rec, current)
+	return next.renamedFor(routes).trimmed(len(routes))
 }
 
 // supersedes reports whether old belongs to a removed mapping whose Redis keys m takes over completely.
@@ -180,7 +151,7 @@ func (m *Meaning) supersedes(old Meaning) bool {
 // renamedFor returns a copy of the record in which each meaning has its mapping's current name, or is marked as
 // removed.
 func (rec record) renamedFor(routes route.Routes) (renamed record) {
-	names := rec.mappingNamesByIndex(routes)
+	names := rec.indexed().mappingNamesByIndex(routes)
 	for i, m := range rec {
 		if name, inUse := names[i]; inUse {
 			m.Mapping = name
@@ -190,18 +161,6 @@ func (rec record) renamedFor(routes route.Routes) (renamed record) {
 		renamed = append(renamed, m)
 	}
 	return renamed
-}
-
-// mappingNamesByIndex returns the current name of each recorded mapping, by the index of its meaning.
-func (rec record) mappingNamesByIndex(routes route.Routes) map[int]string {
-	names := make(map[int]string)
-	for _, r := range routes {
-		current := Of(r)
-		if i, found := rec.index(&current); found {
-			names[i] = r.Name
-		}
-	}
-	return names
 }
 
 // trimmed returns a copy of the record with room for mappingCount meanings plus maxFormer. It drops only those of

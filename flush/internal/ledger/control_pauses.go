@@ -83,6 +83,14 @@ func (c Control) HasLastingPause() bool {
 	return false
 }
 
+// MappingPause returns the pause of one mapping, or the zero Pause.
+func (c Control) MappingPause(mappingName string) Pause {
+	if !c.IsMappingPaused(mappingName) {
+		return Pause{}
+	}
+	return parsePause(c.fields[fieldMappingPause+mappingName])
+}
+
 // IsMappingPaused reports whether a mapping is paused individually. It ignores a pause of the whole job.
 func (c Control) IsMappingPaused(mappingName string) bool {
 	_, paused := c.fields[fieldMappingPause+mappingName]
