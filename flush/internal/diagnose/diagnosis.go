@@ -88,7 +88,9 @@ func (d *Diagnosis) checkSample(ctx context.Context, reader *route.Route) {
 		d.skip("the check of the data of "+reader.Name, err)
 		return
 	}
-	d.checkFamily(ctx, reader, plan)
+	for i, r := range reader.Family {
+		d.checkPlanned(ctx, r, &plan.Tables[i])
+	}
 }
 
 func (d *Diagnosis) checkFamily(ctx context.Context, reader *route.Route, plan *reconcile.Plan) {

@@ -68,7 +68,7 @@ func (d *Diagnosis) reportMissingRows(r *route.Route, plan *reconcile.TablePlan)
 
 func (d *Diagnosis) reportParked(r *route.Route, plan *reconcile.TablePlan) {
 	// The application may never mark these keys, unless they have already paused the mapping.
-	reachWorker := !r.NeedsMarks() || d.Control.Pauses()[d.History.NameOf(r)].Auto
+	reachWorker := !r.NeedsMarks() || d.Control.MappingPause(d.History.NameOf(r)).Auto
 	column, reason := plan.MainParkCause()
 	finding := flushstate.Finding{
 		Code:      flushstate.CodeParked,

@@ -105,6 +105,20 @@ func TestPlanCacheIsBounded(t *testing.T) {
 	}
 }
 
+func TestPlanCacheHoldsTablesOfLargestJob(t *testing.T) {
+	const tables = 2 * 2000 // a mapping has a second Table for its primary key
+	db, err := New(sqlfence.MySQL)
+	require.NoError(t, err)
+
+	key := []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}
+	for range tables {
+		_, err := db.cachedPlan(&Table{Name: "t", Key: key, PKPrefixWidth: 1})
+		require.NoError(t, err)
+	}
+
+	require.Equal(t, len(db.plans), tables)
+}
+
 func TestArraysDoNotAllocatePerRow(t *testing.T) {
 	columns := []Column{
 		{Type: value.Type{Kind: value.Int64}}, {Type: value.Type{Kind: value.Text}}, {Type: value.Type{Kind: value.Bool}},

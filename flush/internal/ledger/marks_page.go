@@ -81,10 +81,7 @@ const (
 
 // ReadPage reads up to count of the oldest marks in a sorted set, starting at offset skip. It writes nothing.
 func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Page, error) {
-	k := &l.keys
-	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, l.deferredSets...)
-	args := []string{strconv.Itoa(skip), strconv.Itoa(count)}
-	reply, err := l.redis.EvalList(ctx, pageScript, pageReplyLength, keys, args...)
+	reply, err := l.runPageScript(ctx, set, skip, count, l.deferredSets)
 	if err != nil {
 		return Page{}, err
 	}
@@ -95,6 +92,27 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	}
 	l.rememberControl(page.Control) // for recovery, in case Redis loses the control hash
 	return page, nil
+}
+
+// ReadOldestDirtyKeys returns up to count keys from the dirty set. Unlike ReadPage, it doesn't look at each mapping's
+// held set.
+func (l *Ledger) ReadOldestDirtyKeys(ctx context.Context, count int) ([]string, error) {
+	reply, err := l.runPageScript(ctx, l.keys.Dirty, 0, count, nil)
+	if err != nil {
+		return nil, err
+	}
+	members, _ := reply[pageKeys].([]any)
+	keys := make([]string, len(members))
+	for i, member := range members {
+		keys[i], _ = member.(string)
+	}
+	return keys, nil
+}
+
+func (l *Ledger) runPageScript(ctx context.Context, set string, skip, count int, deferredSets []string) ([]any, error) {
+	k := &l.keys
+	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, deferredSets...)
+	return l.redis.EvalList(ctx, pageScript, pageReplyLength, keys, strconv.Itoa(skip), strconv.Itoa(count))
 }
 
 // parsePage parses a reply of page.lua.

@@ -47,7 +47,7 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 	if err != nil {
 		return nil, err
 	}
-	p := newPlanner(rc, opts, control)
+	p := newPlanner(rc, rc.Job.Routes, opts, control)
 
 	if err := p.startTablePlans(ctx); err != nil {
 		return nil, err
@@ -61,12 +61,13 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 	return p.plan, p.planSurplus(ctx)
 }
 
-func newPlanner(rc *Reconciler, opts PlanOptions, control ledger.Control) *planner {
+// newPlanner returns a planner whose Plan.Tables has an element for each of routes.
+func newPlanner(rc *Reconciler, routes route.Routes, opts PlanOptions, control ledger.Control) *planner {
 	return &planner{
 		Reconciler:        rc,
 		opts:              opts,
 		control:           control,
-		plan:              &Plan{Tables: make([]TablePlan, len(rc.Job.Routes))},
+		plan:              &Plan{Tables: make([]TablePlan, len(routes))},
 		tables:            make(map[string]*TablePlan),
 		seen:              make(map[*route.Route]int),
 		surplusCandidates: make(map[*route.Route][]string),

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -28,9 +29,16 @@ func (p *planner) planDirty(ctx context.Context) error {
 		return err
 	}
 
+	// Each page comes with the state of all mappings, so find out which held sets are worth reading.
+	page, err := p.Job.Ledger.ReadPage(ctx, p.Job.Keys.Waiting, 0, 1)
+	if err != nil {
+		return err
+	}
 	for _, r := range p.Job.Routes {
-		if err := p.planHeldSet(ctx, r); err != nil {
-			return err
+		if slices.Contains(page.HeldMappings, r.Name) {
+			if err := p.planHeldSet(ctx, r); err != nil {
+				return err
+			}
 		}
 		if err := p.planChangedSet(ctx, r); err != nil {
 			return err

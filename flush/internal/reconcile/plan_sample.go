@@ -7,15 +7,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// PlanSample plans the first entries of some of a reader's Redis keys, whether or not they are dirty. Only the mappings
-// of the reader's family have a TablePlan in the result. Unlike Plan, it doesn't check that a worker could write.
+// PlanSample plans the first entries of some of a reader's Redis keys, whether or not they are dirty. The result has a
+// TablePlan for each mapping of the reader's family, in order. Unlike Plan, it doesn't check that a worker could write.
 func (rc *Reconciler) PlanSample(ctx context.Context, reader *route.Route, keys []string) (*Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 
-	p := newPlanner(rc, PlanOptions{Keys: sampleEntries, Changes: 1, Progress: func(Progress) {}}, ledger.Control{})
-	for _, r := range reader.Family {
-		table := &p.plan.Tables[r.Rank]
+	opts := PlanOptions{Keys: sampleEntries, Changes: 1, Progress: func(Progress) {}}
+	p := newPlanner(rc, reader.Family, opts, ledger.Control{})
+	for i, r := range reader.Family {
+		table := &p.plan.Tables[i]
 		p.tables[r.Name] = table
 		p.recordTableProblem(ctx, r, table)
 	}

@@ -38,10 +38,13 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (configgua
 // findMarkedKeys reads the oldest keys in the dirty set, and returns those that belong to r. It returns nil if the read
 // fails.
 func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys []string) {
-	page, _ := rc.Job.Ledger.ReadPage(ctx, rc.Job.Keys.Dirty, 0, sampleEntries)
-	for _, m := range page.Marks {
-		if owner, _ := rc.Job.Routes.Match(m.Key); owner == r.Reader() {
-			keys = append(keys, m.Key)
+	dirty, _ := rc.Job.Ledger.ReadOldestDirtyKeys(ctx, sampleEntries)
+	for _, key := range dirty {
+		if _, matches := r.Reader().Match(key); !matches {
+			continue // this is much cheaper than asking every mapping
+		}
+		if owner, _ := rc.Job.Routes.Match(key); owner == r.Reader() {
+			keys = append(keys, key)
 		}
 	}
 	return keys

@@ -25,19 +25,24 @@ func (all Routes) FormerNames(recorded map[string]string) map[*Route]string {
 		}
 	}
 
+	namesByHash := make(map[string][]string)
+	for _, name := range slices.Sorted(maps.Keys(recorded)) {
+		namesByHash[recorded[name]] = append(namesByHash[recorded[name]], name)
+	}
+
 	// Unchanged mappings go first, because a new one may have taken their name.
-	claimEach(func(r *Route) string { return findNameWithHash(unclaimed, r) })
+	claimEach(func(r *Route) string { return findNameWithHash(unclaimed, namesByHash[r.RowsHash], r) })
 	claimEach(func(r *Route) string { return r.Name })
 	claimEach(func(r *Route) string { return r.Table.Name })
 	return former
 }
 
-// findNameWithHash returns a name that is recorded with r's RowsHash, preferably its own, or "".
-func findNameWithHash(recorded map[string]string, r *Route) string {
+// findNameWithHash returns a candidate that is recorded with r's RowsHash, preferably its own, or "".
+func findNameWithHash(recorded map[string]string, candidates []string, r *Route) string {
 	if recorded[r.Name] == r.RowsHash {
 		return r.Name
 	}
-	for _, name := range slices.Sorted(maps.Keys(recorded)) {
+	for _, name := range candidates {
 		if recorded[name] == r.RowsHash {
 			return name
 		}
