@@ -300,7 +300,7 @@ func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, c
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 
-	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load --dry-run"), Network: j.Target.NetworkFileSystem()}
+	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), TablesCommand: j.TablesCommand(), Load: j.Command("load --dry-run"), Network: j.Target.NetworkFileSystem()}
 	if j.OnlyTakes() {
 		d.AcceptEmpty = j.Command("resume --accept-empty")
 	}

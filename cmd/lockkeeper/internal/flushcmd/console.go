@@ -185,7 +185,7 @@ func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
 
 	if err := s.CheckTables(ctx); err != nil {
 		s.Close()
-		return nil, cli.Unavailable(fmt.Errorf("%s: %w; see %s", c.Target, err, c.Command("migrate")))
+		return nil, cli.Unavailable(fmt.Errorf("%s: %w; see %s", c.Target, err, c.TablesCommand()))
 	}
 
 	return s, nil
