@@ -196,5 +196,6 @@ func (c *Conn) addPoolHint(key string, err error) error {
 		return err
 	}
 
-	return fmt.Errorf("%w; all %d connections of the client's pool are in use: raise PoolSize, or give Lockkeeper a client of its own", err, size)
+	return fmt.Errorf("%w; all %d connections of the client's pool are in use: "+
+		"enlarge it with pool_size=N in the Redis URL or with PoolSize in Go, or don't share the client", err, size)
 }

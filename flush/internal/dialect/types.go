@@ -375,7 +375,7 @@ func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 func describeMisreading(typ sqlType) string {
 	switch typ.family {
 	case dateFamily:
-		return "may parse text as the wrong date: map it as date"
+		return "may parse text as the wrong date: map it as date, or convert a format that date rejects in sql"
 	case datetimeFamily:
 		return "may parse text as the wrong time: map it as timestamp"
 	}

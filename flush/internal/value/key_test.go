@@ -30,6 +30,10 @@ func TestKeyAcceptsOnlyCanonicalSpelling(t *testing.T) {
 		{typ: "int64", in: "-0", reason: `"-0" has to be written "0"`},
 		{typ: "int64", in: "-07", reason: `"-07" has to be written "-7"`},
 		{typ: "int64", in: "+7", reason: `"+7" has to be written "7"`},
+		{
+			typ: "date", in: "202701",
+			reason: `"202701" is not a date such as 2006-01-02: write the month as 2027-01, or use the type text, and convert it in sql if the column is a date`,
+		},
 		{typ: "int64", in: "+-7", reason: `"+-7" is not a 64-bit integer: correct it, or use the type text`},
 		{typ: "int64", in: "++7", reason: `"++7" is not a 64-bit integer: correct it, or use the type text`},
 		{typ: "int64", in: "", reason: `"" is not a 64-bit integer: correct it, or use the type text`},

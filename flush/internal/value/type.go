@@ -82,8 +82,8 @@ func Parse(text string) (Type, error) {
 	case text == compactDate:
 		return Type{Kind: Date, IsCompact: true}, nil
 	case kind == Date:
-		return Type{}, fmt.Errorf("type %s: unsupported date format; use date for 2026-12-31, %s for 20261231, "+
-			"or text for anything else, such as a month", quote(text), compactDate)
+		return Type{}, fmt.Errorf("type %s: unsupported date format; use date for 2026-12-31 or 2026-12, and %s for 20261231; "+
+			"read any other format as text, and convert it in sql if the column is a date", quote(text), compactDate)
 	}
 	return Type{}, fmt.Errorf("type %s: %s takes nothing in parentheses", quote(text), name)
 }

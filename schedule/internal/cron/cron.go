@@ -83,12 +83,36 @@ func (c *Expr) String() string {
 // Check returns the mistake in the expression, or nil.
 func (c *Expr) Check() error { return c.err }
 
+// hintForOtherSyntax recognizes what other schedulers accept, and says how to write it here. Otherwise it returns "".
+func hintForOtherSyntax(expr string) string {
+	first, rest, _ := strings.Cut(expr, " ")
+	name, zone, _ := strings.Cut(first, "=")
+	switch {
+	case name == "CRON_TZ" || name == "TZ":
+		return "the expression can't name a time zone; remove " + first + ", and set timezone: " + zone
+	case strings.EqualFold(strings.TrimPrefix(first, "@"), "every"):
+		if _, err := time.ParseDuration(rest); err != nil {
+			rest = "5m"
+		}
+
+		return "an interval isn't a cron expression; write every: " + rest + " in a config file, or an expression such as */5 * * * *"
+	case shorthands["@"+strings.ToLower(expr)] != "":
+		return `a shorthand begins with @, as in "@` + strings.ToLower(expr) + `"`
+	}
+
+	return ""
+}
+
 func (c *Expr) parse() error {
 	switch c.location {
 	case nil:
 		return fmt.Errorf("cron %q: no time zone; specify one, such as time.UTC", c.expr)
 	case time.Local:
 		return fmt.Errorf("cron %q: the time zone Local can differ between hosts; use a named zone, such as Europe/Berlin", c.expr)
+	}
+
+	if hint := hintForOtherSyntax(c.expr); hint != "" {
+		return fmt.Errorf("cron %q: %s", c.expr, hint)
 	}
 
 	text := c.expr

@@ -306,7 +306,12 @@ func TestParseErrorNamesFieldAndValidValues(t *testing.T) {
 		"0 0 31 4,6,9 *":  "never matches",
 		"0 0 31 2 */2":    "never matches",
 		"@reboot":         "unknown shorthand",
-		"@every 5m":       "unknown shorthand",
+		"@every 90s":      "write every: 90s in a config file",
+		"every day":       "write every: 5m in a config file",
+		"Daily":           `as in "@daily"`,
+
+		"CRON_TZ=Europe/Berlin 0 3 * * *": "remove CRON_TZ=Europe/Berlin, and set timezone: Europe/Berlin",
+		"TZ=UTC @daily":                   "remove TZ=UTC, and set timezone: UTC",
 	} {
 		t.Run(expr, func(t *testing.T) { assert.ErrorContains(t, Parse(expr, time.UTC).err, want) })
 	}

@@ -65,7 +65,12 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	return a.finish(root.ExecuteContext(ctx))
+	c, err := root.ExecuteContextC(ctx)
+	if err == nil && hasHostAfterHelp(c, args) {
+		a.Notef("\n%s-h shows this help; %s\n", errorPrefix, redisURLHint)
+	}
+
+	return a.finish(err)
 }
 
 // Command returns the command tree for inspection. It must not be executed.

@@ -59,13 +59,15 @@ func TestRunRejectsInvalidUsage(t *testing.T) {
 	t.Parallel()
 	const example = "example: lockkeeper run nightly-report -- ./report.sh --all"
 	for args, want := range map[string]string{
-		"":          "missing lock name before --; " + example,
-		"-- ls":     "missing lock name",
-		"x":         "missing command after --; " + example,
-		"x --":      "missing command",
-		"x ls":      "expected one lock name, followed by -- and the command; " + example,
-		"x ls -l":   "unknown shorthand flag: 'l' in -l; put the command and its flags after --, for " + example,
-		"x y -- ls": "one lock name",
+		"":           "missing lock name before --; " + example,
+		"-- ls":      "missing lock name",
+		"x":          "missing command after --; " + example,
+		"x --":       "missing command",
+		"x ls":       "expected one lock name, followed by -- and the command; " + example,
+		"-n x -- ls": "unknown shorthand flag: 'n' in -n; did you mean --wait 0?",
+		"-z x -- ls": "unknown shorthand flag: 'z' in -z; see lockkeeper run --help",
+		"x ls -l":    "unknown shorthand flag: 'l' in -l; put the command and its flags after --, for " + example,
+		"x y -- ls":  "one lock name",
 
 		"--shell true x -- ls": "--shell and a command after -- are mutually exclusive",
 		"--shell x -- ls":      "use lockkeeper run --shell 'COMMAND' NAME",
