@@ -68,6 +68,8 @@ func Duration(d time.Duration) string {
 		return strconv.FormatFloat(d.Round(100*time.Millisecond).Seconds(), 'f', 1, 64) + "s"
 	case d < 48*time.Hour:
 		return d.Round(time.Second).String()
+	case d > 100*365*24*time.Hour: // time.Time.Sub returns at most 292 years
+		return "over 100y"
 	}
 
 	hours := int(d.Round(time.Hour).Hours())

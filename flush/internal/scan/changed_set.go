@@ -20,6 +20,7 @@ var errPatternUnconfirmed = errors.New("no Redis key matches the mappings that u
 func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan {
 	began := time.Now()
 	s := f.newMappingScan(r)
+	s.result.ChangedSet = r.ChangedSet
 	s.err = s.consumeChangedSet(ctx)
 	s.finish(began)
 	return s

@@ -25,6 +25,7 @@ type Result struct {
 	Unmatched        int    // keys that have the mapping's prefix, but match no mapping
 	UnmatchedExample string
 	WhyNoKeys        string // the likely reason why no key matches
+	ChangedSet       string // the set that was scanned instead of the keyspace, if any
 	Advice           string // see adviseFollow
 }
 

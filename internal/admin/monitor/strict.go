@@ -46,11 +46,12 @@ func (s *Flush) Doubts() (doubts []State) {
 				Do:   Fix{Advice: unmarked.Remedy},
 			})
 		case slices.Contains(s.neverMatched, m.Name):
-			doubts = append(doubts, State{
-				Name: StateNeverMatched,
-				Text: fmt.Sprintf("mapping %s has found no Redis keys that match %q yet", text.Line(m.Name), m.Keys),
-				Do:   Fix{Advice: checkPatternAdvice},
-			})
+			what, advice := fmt.Sprintf("has found no Redis keys that match %q yet", m.Keys), checkPatternAdvice
+			if set := s.changedSetOf(m.Name); set != "" {
+				what, advice = describeEmptySet(set), checkSetAdvice
+			}
+
+			doubts = append(doubts, State{Name: StateNeverMatched, Text: "mapping " + text.Line(m.Name) + " " + what, Do: Fix{Advice: advice}})
 		}
 	}
 

@@ -125,3 +125,19 @@ func TestStatusSuggestsFollowIfScansAreSlow(t *testing.T) {
 	env.Flush("status", "--check").Assert(t, cli.ExitOK, "OK", "")
 	assert.NotContains(t, env.Flush("status").Stdout, "advice  likes", "a mapping with scan needs no advice")
 }
+
+func TestIdleChangedSetDoesNotSuggestAWrongPattern(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "")
+	writeConfig(env, "mappings:\n  - {keys: 'a:{id}', changed: dirty, table: a, create: true, key: {id: int64}, columns: {n: int64}}\n")
+	env.Server.Do(t, "HSET", "a:1", "n", "1")
+	startActiveWorker(env.Migrate())
+	awaitFirstScan(env)
+
+	for command, wantCode := range map[string]int{"status": cli.ExitOK, "status --check --strict": cli.ExitFailed} {
+		result := env.Flush(command)
+
+		result.Assert(t, wantCode, `has found no changes in the set "dirty" yet`, "")
+		assert.NotContains(t, result.Stdout, "Redis keys", command)
+	}
+}
