@@ -4,6 +4,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -27,4 +28,22 @@ func TestShellWordRoundTrip(t *testing.T) {
 
 	require.NoError(t, err, string(out))
 	assert.SliceEqual(t, strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"), words)
+}
+
+func TestDurationNamesNoSaturatedValue(t *testing.T) {
+	now := time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
+	for _, tt := range []struct {
+		name  string
+		years int
+		want  string
+	}{
+		{name: "next year", years: 1, want: "365d"},
+		{name: "year 9999", years: 7972, want: "over 100y"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if got := Duration(now.AddDate(tt.years, 0, 0).Sub(now)); got != tt.want {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
+	}
 }

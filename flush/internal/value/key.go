@@ -59,10 +59,10 @@ func (t Type) explainKey(s string, cause error) error {
 	if err := RefuseSerialized(s); err != nil {
 		return err
 	}
-	switch {
-	case t.Kind == Date && isCompactDate(s):
-		return fmt.Errorf("%w: %s", cause, hintCompact)
-	case t.Kind == Text:
+	switch t.Kind {
+	case Date:
+		return fmt.Errorf("%w: %s", cause, hintDate(s, Rules{IsKey: true}))
+	case Text:
 		return fmt.Errorf("%w: use the type bytes", cause)
 	}
 	return fmt.Errorf("%w: %s", cause, hintAny)

@@ -54,7 +54,7 @@ func TestParseRejectsInvalidTypeNames(t *testing.T) {
 		"decimal(1,2":            "one of text, bytes",
 		"invalid kind 0":         "one of text, bytes",
 		"text()":                 "text takes nothing in parentheses",
-		"date(yyyymm)":           "date(yyyymmdd) for 20261231, or text",
+		"date(yyyymm)":           "read any other format as text, and convert it in sql",
 		"int64(8)":               "int64 takes nothing in parentheses",
 		"decimal":                "1 to 38 digits in all (p), and 0 to 30",
 		"decimal()":              "1 to 38 digits",
