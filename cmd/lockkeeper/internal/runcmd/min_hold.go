@@ -32,6 +32,10 @@ const minTicketTTL = 10 * time.Millisecond
 func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, end time.Time, code int) error {
 	keyExpiry := lease.Deadline().Add(r.margin())
 	isAtRisk := keyExpiry.Before(end)
+	if r.isSharer() && !isAtRisk {
+		return r.shortenHold(ctx, lease, end)
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, min(time.Until(keyExpiry), maxHoldRetry))
 	defer cancel()
 
@@ -44,21 +48,21 @@ func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, 
 		err = r.retryHold(ctx, lease, end, err) // a later loss is only a warning: the command finished under the lock
 	}
 
-	if replication.IsReplicaLate(err) { // the primary has the hold
-		isAtRisk = false
-	}
-
-	if err == nil && r.isSharer() {
-		err = passToTicket(context.WithoutCancel(ctx), lease, end)
-		isAtRisk = true // Pass releases the lock if it fails
-	}
-
 	if err != nil {
-		r.PlainLog(r.quiet && !isAtRisk).Warn("the lock may expire before --min-hold ends",
-			"redis", r.server.Address, "error", cli.NetworkError(err))
+		isHarmless := !isAtRisk || replication.IsReplicaLate(err) // then the primary has the hold
+		r.warnOfShortHold(err, r.quiet && isHarmless)
+		return nil
+	}
+
+	if r.isSharer() && time.Until(end) < r.ttl { // writeHold has granted a whole TTL
+		return r.shortenHold(ctx, lease, end)
 	}
 
 	return nil
+}
+
+func (r *lockedRun) warnOfShortHold(err error, isQuiet bool) {
+	r.PlainLog(isQuiet).Warn("the lock may expire before --min-hold ends", "redis", r.server.Address, "error", cli.NetworkError(err))
 }
 
 // writeHold makes one attempt to keep the lock until end. If it fails, the lock keeps its TTL.
@@ -66,7 +70,7 @@ func (r *lockedRun) writeHold(ctx context.Context, lease *lockkeeper.Lease, end 
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 
-	if r.isSharer() { // passToTicket can't be retried, so it waits until this has succeeded
+	if r.isSharer() { // Pass would release the lock if it failed
 		return lease.Extend(ctx, max(r.ttl, time.Until(end)))
 	}
 
@@ -120,14 +124,22 @@ func (r *lockedRun) isOutage(err error) bool {
 	return !errors.As(err, &reply) || reply.Transient()
 }
 
-// passToTicket sets the exact expiry of a slot or read lock, which has no Redis key of its own. It transfers the lease
-// to a ticket that is never adopted.
-func passToTicket(ctx context.Context, lease *lockkeeper.Lease, end time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+// shortenHold lets a slot or read lock, which has no Redis key of its own, expire before its TTL. It transfers the lease
+// to a ticket that is never adopted, and returns an error if the lease was lost.
+func (r *lockedRun) shortenHold(ctx context.Context, lease *lockkeeper.Lease, end time.Time) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
 	_, err := lease.Pass(ctx, max(minTicketTTL, time.Until(end).Truncate(time.Millisecond)))
-	return err
+	if errors.Is(err, lockkeeper.ErrLost) {
+		return err
+	}
+
+	if err != nil {
+		r.warnOfShortHold(err, false) // Pass releases the lock if it fails
+	}
+
+	return nil
 }
 
 // isLockGone reports whether err says that the lock's Redis key is missing or has another owner.

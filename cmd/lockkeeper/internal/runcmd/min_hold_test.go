@@ -42,7 +42,7 @@ func startMinHoldRun(t *testing.T, flags string) *minHoldRun {
 func startMinHoldRunAt(t *testing.T, url, flags string) *minHoldRun {
 	t.Helper()
 	r := &minHoldRun{endFile: filepath.Join(t.TempDir(), "end")}
-	command := "trap 'echo reloaded >&2' HUP; echo ready >&2; until [ -e " + r.endFile + " ]; do sleep 0.02; done"
+	command := "trap 'echo reloaded >&2' HUP; echo ready >&2; until [ -e " + r.endFile + " ]; do sleep 0.02; done; true"
 	args := slices.Concat(strings.Fields("-q --ttl 1h --min-hold 5h"), strings.Fields(flags), []string{"x"})
 	r.Process = startScript(t, url, command, args...)
 	r.WaitForLog("ready")
@@ -104,6 +104,37 @@ func TestMinHoldIsRetriedUntilRedisRecovers(t *testing.T) {
 			assert.LessOrEqual(t, r.timeLeft(), 5*time.Hour)
 		})
 	}
+}
+
+func TestMinHoldOfSlotIsShortenedAfterBriefOutage(t *testing.T) {
+	t.Parallel()
+	redistest.SkipOnRedis6(t, "the error code of a rejected script")
+	r := startMinHoldRun(t, "--slots 2 --min-hold 30m")
+	r.rejectWrites()
+
+	r.endCommand()
+	r.waitForRejection()
+	r.acceptWrites()
+
+	assert.Equal(t, r.WaitForExit(), cli.ExitOK)
+	if strings.Contains(r.Stderr(), shortHoldWarning) { // on a busy machine, the outage can outlast cleanupTimeout
+		return
+	}
+	assert.GreaterOrEqual(t, r.timeLeft(), 20*time.Minute)
+	assert.LessOrEqual(t, r.timeLeft(), 30*time.Minute, "the slot must not be held for its TTL")
+}
+
+// A full Redis renews a slot, but can't transfer it to a ticket.
+func TestMinHoldOfSlotIsWrittenToFullRedis(t *testing.T) {
+	t.Parallel()
+	r := startMinHoldRun(t, "--slots 2")
+	r.server.Do(t, "CONFIG", "SET", "maxmemory", "1")
+
+	r.endCommand()
+
+	assert.Equal(t, r.WaitForExit(), cli.ExitOK)
+	assert.NotContains(t, r.Stderr(), shortHoldWarning)
+	assert.GreaterOrEqual(t, r.timeLeft(), 4*time.Hour)
 }
 
 func TestMinHoldOutlastsRedisRestart(t *testing.T) {
