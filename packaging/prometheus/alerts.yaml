@@ -117,7 +117,7 @@ groups:
       # Covers any other cause of a failing flush health check. It waits longer than the alerts that it defers to.
       - alert: LockkeeperFlushCheckFails
         expr: |
-          lockkeeper_flush_ok == 0 unless ignoring (alertname, alertstate, severity)
+          lockkeeper_flush_ok == 0 unless on (job, instance, name)
           ALERTS{alertstate="firing", alertname=~"Lockkeeper(ChangesWait|RedisEmptied|Restored|ScanFailing|KeysParked|FlushStopped)"}
         for: 2m
         labels: {severity: warning}

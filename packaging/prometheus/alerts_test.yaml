@@ -205,25 +205,25 @@ tests:
     interval: 1m
     input_series:
       - {series: lockkeeper_redis_up, values: 1x20}
-      - {series: 'lockkeeper_schedule_processes{env="production",schedule="nightly"}', values: 2x20}
-      - {series: 'lockkeeper_schedule_job_ok{env="production",schedule="nightly",name="report"}', values: 0x20}
-      - {series: 'lockkeeper_flush_active{env="production",name="views"}', values: 1x20}
-      - {series: 'lockkeeper_flush_ready_standbys{env="production",name="views"}', values: 0x20}
-      - {series: 'lockkeeper_flush_ok{env="production",name="views"}', values: 0x20}
-      - {series: 'lockkeeper_schedule_processes{env="staging",schedule="nightly"}', values: 0x20}
-      - {series: 'lockkeeper_schedule_job_ok{env="staging",schedule="nightly",name="report"}', values: 0x20}
-      - {series: 'lockkeeper_flush_active{env="staging",name="views"}', values: 0x20}
-      - {series: 'lockkeeper_flush_ready_standbys{env="staging",name="views"}', values: 0x20}
-      - {series: 'lockkeeper_flush_ok{env="staging",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_schedule_processes{instance="production",schedule="nightly"}', values: 2x20}
+      - {series: 'lockkeeper_schedule_job_ok{instance="production",schedule="nightly",name="report"}', values: 0x20}
+      - {series: 'lockkeeper_flush_active{instance="production",name="views"}', values: 1x20}
+      - {series: 'lockkeeper_flush_ready_standbys{instance="production",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_ok{instance="production",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_schedule_processes{instance="staging",schedule="nightly"}', values: 0x20}
+      - {series: 'lockkeeper_schedule_job_ok{instance="staging",schedule="nightly",name="report"}', values: 0x20}
+      - {series: 'lockkeeper_flush_active{instance="staging",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_ready_standbys{instance="staging",name="views"}', values: 0x20}
+      - {series: 'lockkeeper_flush_ok{instance="staging",name="views"}', values: 0x20}
     promql_expr_test:
-      - expr: 'count by (alertname, env) (ALERTS{alertstate="firing"})'
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 15m
         exp_samples:
-          - {labels: '{alertname="LockkeeperJobNotSucceeding",env="production"}', value: 1}
-          - {labels: '{alertname="LockkeeperNoStandby",env="production"}', value: 1}
-          - {labels: '{alertname="LockkeeperFlushCheckFails",env="production"}', value: 1}
-          - {labels: '{alertname="LockkeeperScheduleStopped",env="staging"}', value: 1}
-          - {labels: '{alertname="LockkeeperFlushStopped",env="staging"}', value: 1}
+          - {labels: '{alertname="LockkeeperJobNotSucceeding",instance="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperNoStandby",instance="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperFlushCheckFails",instance="production"}', value: 1}
+          - {labels: '{alertname="LockkeeperScheduleStopped",instance="staging"}', value: 1}
+          - {labels: '{alertname="LockkeeperFlushStopped",instance="staging"}', value: 1}
   - name: production loses its keys, and staging is in the same scrape job
     interval: 1m
     input_series:
