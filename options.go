@@ -67,8 +67,11 @@ func WithMaxHold(d time.Duration) Option {
 // holder extends by hand.
 //
 // At the expiry, the lease is lost even if Redis is healthy. As with [WithMaxHold], the work has the safety margin to
-// stop, and the client then releases the lock. Until the expiry, the client renews the lease as usual, so the TTL alone
-// decides how long an outage the lease survives, and how long a crashed holder blocks others.
+// stop, and the client then releases the lock. Until the expiry, the client renews the lease as usual, so a crashed holder
+// blocks others only for the TTL.
+//
+// Make d at least twice as long as the slowest step of the work. During an outage, Extend can wait for up to d/2, and
+// that time counts toward the new expiry.
 //
 // d must be at least 10 ms. A lock can't also have a WithMaxHold limit or be [Reentrant], but a nested call can reenter
 // its lease through a separate, reentrant Lock. In a multi-lock, either all locks have the option or none.
