@@ -2,6 +2,7 @@ package flush_test
 
 import (
 	"fmt"
+	"net/url"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // withEdit returns a copy of a mapping to which edit is applied.
@@ -141,6 +143,26 @@ func TestDiagnoseExpectsValuesFromTriggers(t *testing.T) {
 			}, copyToArticles("views int64"))
 		})
 	}
+}
+
+func TestDiagnoseWarnsOfErasureWithoutTriggerPrivilege(t *testing.T) {
+	t.Parallel()
+	consumed := flush.Mapping{Keys: "q", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
+		Table: "article", Write: flush.Update, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("likes int64")}
+	storetest.ForDatabases(t, []string{"MySQL"}, func(t *testing.T, database storetest.Database) {
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), copyToArticles("views int64"), consumed)
+		createArticles(env)
+		u, err := url.Parse(database.URL)
+		require.NoError(t, err)
+		user := "u" + u.Path[1:]
+		env.Exec("CREATE USER "+user+" IDENTIFIED BY 'pw'", "GRANT SELECT, INSERT, UPDATE, DELETE ON * TO "+user)
+		u.User = url.UserPassword(user, "pw")
+		database.URL = u.String()
+		env.Sink = env.NewSink(database.Open(t))
+		sendForEachID(env, `HSET a:# hits 1; RPUSH q {"id":#}`)
+
+		assert.Equal(t, listWarnings(diagnoseJob(env)), "erased:article:1.views, erased:article:2.likes")
+	})
 }
 
 func TestDiagnoseWarnsOfFailingMappingUntilItIsEdited(t *testing.T) {

@@ -266,8 +266,7 @@ func (s mysql) readTraits(ctx context.Context, q Queryer, info *tableInfo) error
 //	'closed'   order_id         the same, but the user can't both select and insert it
 //	'update'   SET NEW.n = ...  a BEFORE UPDATE trigger
 //	'trigger'  SET NEW.n = ...  a BEFORE INSERT trigger
-//	'trigger'                   MySQL only: the table may have triggers that the user can't see
-//	'hidden'                    the same, for a mapping without take
+//	'hidden'                    MySQL only: the table may have triggers that the user can't see
 //	'unkeyed'                   a mirror only: no unique index includes a key column
 //	'after'                     MariaDB only: an AFTER INSERT or AFTER UPDATE trigger
 //	'writes'                    MySQL only: any INSERT or UPDATE trigger
@@ -288,13 +287,8 @@ func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	text += mysqlWriteTriggersSQL
 	args = append(args, tableArgs...)
 
-	// MySQL hides triggers entirely from a user without the TRIGGER privilege. The table of a take mapping is
-	// then assumed to have one.
-	ifHidden := hiddenTriggers
-	if info.table.IsTaken {
-		ifHidden = otherTrigger
-	}
-	text += "\nUNION ALL SELECT '" + string(ifHidden) + "', ''" + mysqlHiddenTriggersSQL
+	// MySQL hides triggers entirely from a user without the TRIGGER privilege.
+	text += "\nUNION ALL SELECT 'hidden', ''" + mysqlHiddenTriggersSQL
 	schema, name := tableArgs[0], tableArgs[1]
 	return text + highRowLimit, append(args, schema, name, schema)
 }

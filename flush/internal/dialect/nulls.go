@@ -42,10 +42,12 @@ func (db *DB) ReadNullRules(ctx context.Context, q Queryer, t *Table) (map[strin
 
 // mayHaveTriggerFor reports whether a trigger names a column or uses the whole old row, or its source is unknown. The
 // common trigger that only sets updated_at does neither.
+//
+// It doesn't assume a trigger just because MySQL would hide it. That is so for most users, and few tables have one.
 func (p *plan) mayHaveTriggerFor(column string) bool {
 	// PostgreSQL lists the source of an otherTrigger as a writeTrigger, unless it is a rule.
-	hasUnknownSource := slices.Contains(p.traits[otherTrigger], "") && !p.hasTrait(writeTrigger)
-	if hasUnknownSource || p.hasTrait(hiddenTriggers) || analyzeUpdateTriggers(p.table, p.traits[updateTrigger]).usesOldRow {
+	hasUnknownSource := slices.Contains(p.traits[otherTrigger], "") && !p.hasTrait(writeTrigger) && !p.hasTrait(hiddenTriggers)
+	if hasUnknownSource || analyzeUpdateTriggers(p.table, p.traits[updateTrigger]).usesOldRow {
 		return true
 	}
 
