@@ -127,6 +127,8 @@ func TestDiagnoseExpectsValuesFromTriggers(t *testing.T) {
 	for _, tt := range []struct{ name, alter, body, want string }{
 		{name: "keeps the value", body: "NEW.views := coalesce(NEW.views, OLD.views)"},
 		{name: "sets another column", body: "NEW.likes := 1", want: "erased:article.views"},
+		{name: "sets a column with a longer name", alter: "ALTER TABLE article ADD reviews_at date",
+			body: "NEW.reviews_at := now()", want: "erased:article.views"},
 		{name: "fills a NOT NULL column", alter: notNull, body: "NEW.views := 0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -2,6 +2,7 @@ package dialect
 
 import (
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -52,5 +53,10 @@ func (p *plan) mayHaveTriggerFor(column string) bool {
 	}
 
 	sources := slices.Concat(p.traits[updateTrigger], p.traits[otherTrigger], p.traits[writeTrigger])
-	return strings.Contains(strings.ToLower(strings.Join(sources, " ")), strings.ToLower(column))
+	return slices.ContainsFunc(sources, nameAsWord(column).MatchString)
+}
+
+// nameAsWord matches a name in SQL source, unless it is part of a longer identifier.
+func nameAsWord(name string) *regexp.Regexp {
+	return regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(name) + `(\W|$)`)
 }
