@@ -54,7 +54,7 @@ func TestDiagnoseAndPlanFindMistakesThatAffectEveryRow(t *testing.T) {
 		{name: "sparse field", mapping: views, each: "HSET a:# hits 1", once: "HSET a:1 views 1000"},
 		{name: "few entries", mapping: views, once: "HSET a:1 hits 1", wantText: "NULL would replace"},
 		{name: "kept", mapping: withEdit(views, func(m *flush.Mapping) { m.Absent = "keep" }), each: "HSET a:# hits 1"},
-		{name: "unfinished hashes", mapping: listedIn("dirty"), each: "HSET app:a:# hits 1", wantText: "NULL would replace"},
+		{name: "unfinished hashes", mapping: listedIn("dirty"), each: "HSET app:a:# hits 1", wantText: "unless that is intended"},
 
 		{name: "NULL", mapping: events("kind text", "n int64"), each: `RPUSH events {"n":#}`, want: "not_null:event.kind"},
 		{name: "optional column", mapping: events("kind text", "at timestamp(s)"), each: `RPUSH events {"kind":"a"}`},

@@ -91,20 +91,21 @@ func (f missingField) describe() (finding flushstate.Finding, found bool) {
 		return finding, false
 	}
 
-	// An application that reports its changes may do so only once a key is complete.
-	reader := f.route.Reader()
-	if reader.NeedsMarks() || reader.HasChangedSet() {
-		finding.IsWarning = false
-	}
 	finding.Column = f.column.Name
 	finding.Problem = fmt.Sprintf("no examined entry has a value in the field %q", f.column.Field)
 	return finding, true
 }
 
+// mayBeUnfinished reports whether the application reports its changes, which it may do only once a key is complete.
+func (f missingField) mayBeUnfinished() bool {
+	reader := f.route.Reader()
+	return reader.NeedsMarks() || reader.HasChangedSet()
+}
+
 func (f missingField) describeRejection(rejected int) flushstate.Finding {
 	finding := flushstate.Finding{
 		Code:        flushstate.CodeNotNull,
-		IsWarning:   rejected >= manyEntries && !f.rules.MayBeFilled,
+		IsWarning:   rejected >= manyEntries && !f.rules.MayBeFilled && !f.mayBeUnfinished(),
 		Consequence: fmt.Sprintf("the NOT NULL column %q would reject their rows", f.column.Name),
 		Remedy:      "set the column's field to the name in Redis, or give it a default in the mapping (default: now for a time)",
 	}
@@ -117,7 +118,7 @@ func (f missingField) describeRejection(rejected int) flushstate.Finding {
 func (f missingField) describeErasure() flushstate.Finding {
 	finding := flushstate.Finding{
 		Code:        flushstate.CodeErased,
-		IsWarning:   f.counts.Erased >= manyEntries && !f.hasRun && !f.rules.MayBeRestored,
+		IsWarning:   f.counts.Erased >= manyEntries && !f.hasRun && !f.rules.MayBeRestored && !f.mayBeUnfinished(),
 		Consequence: fmt.Sprintf("NULL would replace the stored values of the column %q", f.column.Name),
 		Remedy:      "unless that is intended, set the column's field to the name in Redis, or set absent: keep",
 	}
