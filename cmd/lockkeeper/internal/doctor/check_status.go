@@ -8,7 +8,8 @@ import (
 )
 
 // checkStatus repeats what flush status or schedule ls reports. Its states are notes, because they describe what has
-// happened, and the deploy that doctor gates may be the fix. The exception is a halt, which no deploy ends. checkJob
+// happened, and the deploy that doctor gates may be the fix. The exception is a halt, which needs an operator's
+// decision first. It stays serious even for a file with accept_empty, whose deploy would end REDIS EMPTIED. checkJob
 // warns of the states that the config file itself causes.
 func checkStatus(f *Facts) []Finding {
 	var findings []Finding
