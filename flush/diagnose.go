@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/diagnose"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
@@ -69,8 +70,24 @@ func (e *Engine) Diagnose(ctx context.Context) ([]Finding, error) {
 	if err != nil {
 		d.Findings = append(d.Findings, diagnose.Incomplete("the check of the active worker", err))
 	}
-	d.CheckRunning(hashMappings(e.cfg.Mappings...), worker)
+	d.CheckRunning(e.describeConfig(), worker)
 	return exportFindings(d.Findings), ctx.Err()
+}
+
+// describeConfig tells a diagnosis about the settings that the job's state doesn't record for each mapping. Most of
+// them, such as Follow, Scan and Recheck, only affect when a change is found, so they can't fix a failing mapping.
+func (e *Engine) describeConfig() diagnose.Config {
+	mappingOf := func(r *route.Route) Mapping { return e.cfg.Mappings[r.Rank] }
+	mayFixMatching := func(r *route.Route) bool { return len(r.Except) > 0 || mappingOf(r).Quoted }
+	return diagnose.Config{
+		Hash:           func(routes route.Routes) string { return hashMappings(lists.Map(routes, mappingOf)...) },
+		MayFixMatching: mayFixMatching,
+		MayFixPause: func(r *route.Route) bool {
+			m := mappingOf(r)
+			avoidsDeletes := m.Missing != "" && m.Missing != Delete
+			return mayFixMatching(r) || m.NoRow == NoRowDrop || m.Limit > 0 || avoidsDeletes
+		},
+	}
 }
 
 // readActiveWorker returns what the active worker has reported, or nil if there is none.

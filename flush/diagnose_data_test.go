@@ -195,6 +195,38 @@ func TestDiagnoseWarnsOfFailingMappingUntilItIsEdited(t *testing.T) {
 			want: "auto_pause:article:2, nothing_fits:article:2"},
 		{name: "field corrected", mappings: []flush.Mapping{corrected}},
 		{name: "unrecorded setting edited", mappings: []flush.Mapping{excepting}},
+		{name: "unrecorded setting edited, and a mapping added", mappings: []flush.Mapping{excepting, unrelated}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(tt.mappings...))), tt.want)
+		})
+	}
+}
+
+func TestDiagnoseWarnsOfFailingMappingIfAnotherIsEdited(t *testing.T) {
+	t.Parallel()
+	dropRows := func(m *flush.Mapping) { m.NoRow = flush.NoRowDrop }
+	exceptTotal := func(m *flush.Mapping) { m.Except = []string{m.Keys + "total"} }
+	failing := withEdit(addToArticles("a:{id}", "views"), func(m *flush.Mapping) { m.Name, m.Source = "a", flush.Hashes })
+	other := withEdit(copyToArticles("likes int64"), func(m *flush.Mapping) { m.Name, m.Keys, m.Follow = "l", "l:{id}", false })
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), failing, other)
+	createArticles(env)
+	sendForEachID(env, "HSET a:# hits 1")
+	env.StartWorker("active", env.Sink, nil)
+	env.WaitForStatus("nothing fits", func(s flush.Status) bool {
+		return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 && s.Members[0].Scans[0].NothingFits
+	})
+	require.NoError(t, env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "a", Auto: true}))
+
+	for _, tt := range []struct {
+		name     string
+		mappings []flush.Mapping
+		want     string
+	}{
+		{name: "no_row in the other", mappings: []flush.Mapping{failing, withEdit(other, dropRows)}, want: "auto_pause:a, nothing_fits:a"},
+		{name: "except in the other", mappings: []flush.Mapping{failing, withEdit(other, exceptTotal)}, want: "auto_pause:a, nothing_fits:a"},
+		{name: "no_row can only fix the pause", mappings: []flush.Mapping{withEdit(failing, dropRows), other}, want: "nothing_fits:a"},
+		{name: "except can fix both", mappings: []flush.Mapping{withEdit(failing, exceptTotal), other}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(tt.mappings...))), tt.want)

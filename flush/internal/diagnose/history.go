@@ -48,16 +48,16 @@ func (h *History) hasVisibleEdit(r *route.Route) bool {
 	return !h.HasSameRows(r) || !h.hasSameChangedSet(r) || isKnown && m.IsTaken != r.Take
 }
 
-// listUnedited returns the mappings that seem to be configured as they last ran. configHash is the hash of all routes.
-func (h *History) listUnedited(routes route.Routes, configHash string) route.Routes {
+// listUnedited returns the mappings without a visible edit. hasInvisibleEdit means that one of them must have been
+// edited nevertheless. hash returns the config hash of a job that has only the given mappings.
+func (h *History) listUnedited(routes route.Routes, hash func(route.Routes) string) (unedited route.Routes, hasInvisibleEdit bool) {
 	isUnrecorded := h.recorded.ConfigHash == "" // then a worker assumes no edit either, and ends no pause
-	if isUnrecorded || h.recorded.ConfigHash == configHash {
-		return routes
+	if isUnrecorded || h.recorded.ConfigHash == hash(routes) {
+		return routes, false
 	}
 
-	unedited := routes.Filter(func(r *route.Route) bool { return !h.hasVisibleEdit(r) })
-	if len(unedited) == len(routes) && len(routes) == len(h.recorded.SettingsHashes) {
-		return nil // the edit is invisible, so it may concern any mapping
-	}
-	return unedited
+	// The hashes are comparable only if no recorded mapping was removed or visibly edited. New ones don't matter.
+	unedited = routes.Filter(func(r *route.Route) bool { return !h.hasVisibleEdit(r) })
+	isComparable := len(unedited) == len(h.recorded.SettingsHashes)
+	return unedited, isComparable && h.recorded.ConfigHash != hash(unedited)
 }

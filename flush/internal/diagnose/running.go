@@ -13,26 +13,42 @@ type Worker struct {
 	NothingFits map[string]string
 }
 
+// A Config describes the settings that the job's state records only in one hash of all mappings.
+type Config struct {
+	Hash func(route.Routes) string // returns that hash for a job that has only these mappings
+
+	// These report whether a mapping has such a setting that could have been added to fix it.
+	MayFixMatching func(*route.Route) bool
+	MayFixPause    func(*route.Route) bool
+}
+
 // CheckRunning reports the mappings that have failed as they are configured now, and so would fail again. A worker sees
 // mistakes that no sample shows, such as a CHECK constraint. An edited mapping may be the fix, so only its sample counts.
 //
-// configHash is the hash of all mappings, and active is nil if no worker is active.
-func (d *Diagnosis) CheckRunning(configHash string, active *Worker) {
+// active is nil if no worker is active.
+func (d *Diagnosis) CheckRunning(config Config, active *Worker) {
+	unedited, hasInvisibleEdit := d.History.listUnedited(d.Job.Routes, config.Hash)
+	if hasInvisibleEdit && len(d.Job.Routes) == 1 {
+		return // the edit can only be in this mapping
+	}
+
 	pauses := d.Control.Pauses()
-	for _, r := range d.History.listUnedited(d.Job.Routes, configHash) {
+	for _, r := range unedited {
 		name := d.History.NameOf(r)
 		pause := pauses[name]
 		isStale := pause.Retries && active == nil // the next worker retries the mapping
-		if pause.Auto && !isStale {
+		mayBeFixed := hasInvisibleEdit && config.MayFixPause(r)
+		if pause.Auto && !isStale && !mayBeFixed {
 			d.add(r, flushstate.KindPause, flushstate.Finding{
 				Code:      flushstate.CodeAutoPause,
 				IsWarning: true,
-				Problem:   "a worker has paused this mapping, and its settings are unchanged: " + pause.Reason,
-				Remedy:    "correct the mapping, the table or the data; flush status shows how to resume it",
+				Problem:   "a worker has paused this mapping, and its key pattern and columns are unchanged: " + pause.Reason,
+				Remedy: "correct the mapping, the table or the data; flush status shows how to resume it; " +
+					"if another setting in this file is the fix, " + adviseIgnoring(flushstate.CodeAutoPause, r, ""),
 			})
 		}
 
-		if active == nil {
+		if active == nil || hasInvisibleEdit && config.MayFixMatching(r) {
 			continue
 		}
 		reason, nothingFits := active.NothingFits[name]
