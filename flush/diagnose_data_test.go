@@ -271,3 +271,18 @@ func TestDiagnoseWarnsOfEditedMappingThatWouldStillPark(t *testing.T) {
 
 	assert.Equal(t, warnings, "parked:article.views")
 }
+
+func TestDiagnoseTellsNewUnmarkedMappingFromEditedOne(t *testing.T) {
+	t.Parallel()
+	marked := withEdit(copyToArticles("views int64"), func(m *flush.Mapping) { m.Follow = false })
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), marked)
+	createArticles(env)
+	env.SetMarked("a:1", "views", "1001")
+	env.RunPass()
+	env.Do("HSET", "l:1", "likes", "501")
+	added := withEdit(marked, func(m *flush.Mapping) { m.Keys, m.Columns = "l:{id}", flushtest.Columns("likes int64") })
+	edited := withEdit(marked, func(m *flush.Mapping) { m.Absent = "keep" })
+
+	assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(added, edited))), "unmarked:article:1")
+	assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(edited, added))), "unmarked:article:2")
+}

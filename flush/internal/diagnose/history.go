@@ -18,7 +18,7 @@ type History struct {
 // NewHistory reads the history of the given mappings from the control hash.
 func NewHistory(routes route.Routes, control ledger.Control) *History {
 	h := &History{recorded: control.Mappings(), meanings: make(map[string]configguard.Meaning)}
-	h.formerNames = routes.FormerNames(h.recorded.SettingsHashes)
+	h.formerNames = routes.FormerNames(h.recorded.SettingsHashes, control.KeyPatterns())
 	for _, m := range configguard.Recorded(control) {
 		h.meanings[m.Mapping] = m
 	}

@@ -34,7 +34,7 @@ func (j *Job) UnmarkedRoutes(ctx context.Context) (route.Routes, error) {
 
 	recorded := control.Mappings().SettingsHashes
 	isRecordMissing := len(recorded) == 0 && control.Database() != "" // the earliest releases don't record mappings
-	formerNames := j.Routes.FormerNames(recorded)
+	formerNames := j.Routes.FormerNames(recorded, control.KeyPatterns())
 	return candidates.Filter(func(r *route.Route) bool {
 		name := cmp.Or(formerNames[r], r.Name)
 		if control.HasDigests(name) {
