@@ -2,12 +2,12 @@ package job
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // ChangedSetPage is one page of a changed set, the Redis set in which the application lists the keys it has changed.
@@ -25,8 +25,7 @@ func (j *Job) WalkChangedSet(ctx context.Context, set string, visit func(Changed
 		page := &pages[0]
 		exists := page.Type != ""
 		if exists && page.Type != rows.Set {
-			return fmt.Errorf("flush: Redis key %q is a %s, and changed needs a set; check the key name, or use follow: true instead",
-				set, page.Type)
+			return &flushstate.ChangedTypeError{Key: set, Type: page.Type}
 		}
 		return visit(j.resolveMembers(set, page))
 	})

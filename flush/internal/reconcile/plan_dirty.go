@@ -2,12 +2,14 @@ package reconcile
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // Dirty keys wait in four places, which a plan reads in pages without removing anything:
@@ -107,6 +109,11 @@ func (p *planner) planChangedSet(ctx context.Context, r *route.Route) error {
 	err := p.Job.WalkChangedSet(ctx, r.ChangedSet, func(page job.ChangedSetPage) error {
 		return p.planChangedKeys(ctx, r, page.Keys)
 	})
+	var wrongType *flushstate.ChangedTypeError
+	if errors.As(err, &wrongType) {
+		p.plan.ChangedSetErr = err
+		return nil
+	}
 	return ignoreStop(err)
 }
 

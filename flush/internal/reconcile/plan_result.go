@@ -16,6 +16,8 @@ type Plan struct {
 	Entries  int             // keys and entries examined that weren't individually marked
 	Tables   []TablePlan     // one for each mapping
 	Parked   []batch.Parking // examples of what would be parked
+
+	ChangedSetErr error // a Changed set has another type; the rest of the plan is complete
 }
 
 // A TablePlan is one mapping's part of a Plan. Its counts are Redis keys or entries.

@@ -123,6 +123,7 @@ func tagRedisError(err error) error {
 // explain attributes err to Redis or the database, and adds advice to Redis errors.
 func (c *console) explain(err error) error {
 	var redisErr redisError
+	var wrongType *flushstate.ChangedTypeError
 	switch {
 	case err == nil:
 		return nil
@@ -130,6 +131,8 @@ func (c *console) explain(err error) error {
 		return c.Server.Explain(redisErr.error)
 	case c.isByName: // there is no database to blame
 		return err
+	case errors.As(err, &wrongType):
+		return cli.Unavailable(err)
 	}
 
 	return cli.Unavailable(fmt.Errorf("%s: %w", c.Target, err))

@@ -97,6 +97,15 @@ func TestPlanSaysThatItOmitsUnscannedKeys(t *testing.T) {
 	}
 }
 
+func TestPlanReportsChangedSetOfAnotherType(t *testing.T) {
+	t.Parallel()
+	fixture := application{tables: "CREATE TABLE t (id SERIAL, v text)", keys: "RPUSH dirty 7"}.install(t, newSQLite(t))
+	file := clitest.WriteFile(t, "f.yaml", stringConfig("v:{id}", "changed: dirty", "type: text"))
+
+	fixture.flush("plan", "-f", file).
+		Assert(t, cli.ExitUnavailable, "WARNING: t: changed needs a set", `lockkeeper: flush: Redis key "dirty" is a list`)
+}
+
 func TestPlanSummaryMentionsPause(t *testing.T) {
 	t.Parallel()
 	fixture := articleApp.install(t, storetest.NewDatabase(t, "SQLite"))
