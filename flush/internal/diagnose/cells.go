@@ -31,8 +31,11 @@ func (d *Diagnosis) checkTimeUnits(r *route.Route, plan *reconcile.TablePlan) {
 
 // checkMissingFields reports the fields that no planned entry has, if their columns would reject that or lose values.
 func (d *Diagnosis) checkMissingFields(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) error {
-	if r.IsCustom() || plan.Problem != nil || !slices.ContainsFunc(plan.Cells, isAlwaysMissing) {
+	if r.Func != nil || plan.Problem != nil || !slices.ContainsFunc(plan.Cells, isAlwaysMissing) {
 		return nil
+	}
+	if r.IsCustom() {
+		return d.checkMissingParameters(ctx, r, plan)
 	}
 	rules, err := d.Sink.Tables.ReadNullRules(ctx, d.Sink.DB, r.Table)
 	if err != nil {
@@ -47,6 +50,7 @@ func (d *Diagnosis) checkMissingFields(ctx context.Context, r *route.Route, plan
 		field := missingField{
 			route:          r,
 			column:         column,
+			target:         column.Name,
 			counts:         counts,
 			rules:          rules[column.Name],
 			hasRun:         d.History.HasSameRows(r),
@@ -60,6 +64,43 @@ func (d *Diagnosis) checkMissingFields(ctx context.Context, r *route.Route, plan
 	return nil
 }
 
+// checkMissingParameters is checkMissingFields for a mapping with custom SQL.
+func (d *Diagnosis) checkMissingParameters(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) error {
+	names := make([]string, len(plan.Cells))
+	for i := range names {
+		names[i] = r.Mapper.Column(i).Name
+	}
+
+	nullable := r.Mapper.NullableParameters()
+	for i, counts := range plan.Cells {
+		if !isAlwaysMissing(counts) || !slices.Contains(nullable, i) {
+			continue
+		}
+		target, rules, err := d.Sink.Tables.FindNullTarget(ctx, d.Sink.DB, r.SQL, names, i)
+		if err != nil {
+			return err
+		}
+		if target == "" {
+			continue
+		}
+
+		// The statement's rows are unknown, so assume that each entry replaces a stored value.
+		entries := counts.Nulls + counts.Omitted
+		field := missingField{
+			route:  r,
+			column: r.Mapper.Column(i),
+			target: target,
+			counts: reconcile.CellCounts{Nulls: entries, Erased: entries},
+			rules:  rules,
+			hasRun: d.History.HasSameRows(r),
+		}
+		if finding, found := field.describe(); found {
+			d.add(r, flushstate.KindData, finding)
+		}
+	}
+	return nil
+}
+
 func isAlwaysMissing(counts reconcile.CellCounts) bool {
 	return counts.Present == 0 && counts.Nulls+counts.Omitted > 0
 }
@@ -67,7 +108,8 @@ func isAlwaysMissing(counts reconcile.CellCounts) bool {
 // A missingField is the field of a column for which no planned entry has a value.
 type missingField struct {
 	route  *route.Route
-	column *rows.Column
+	column *rows.Column // with custom SQL, a parameter
+	target string       // the name of the table's column
 	counts reconcile.CellCounts
 	rules  dialect.NullRules
 
@@ -106,7 +148,7 @@ func (f missingField) describeRejection(rejected int) flushstate.Finding {
 	finding := flushstate.Finding{
 		Code:        flushstate.CodeNotNull,
 		IsWarning:   rejected >= manyEntries && !f.rules.MayBeFilled && !f.mayBeUnfinished(),
-		Consequence: fmt.Sprintf("the NOT NULL column %q would reject their rows", f.column.Name),
+		Consequence: fmt.Sprintf("the NOT NULL column %q would reject their rows", f.target),
 		Remedy:      "set the column's field to the name in Redis, or give it a default in the mapping (default: now for a time)",
 	}
 	if f.rules.MayBeFilled {
@@ -116,18 +158,21 @@ func (f missingField) describeRejection(rejected int) flushstate.Finding {
 }
 
 func (f missingField) describeErasure() flushstate.Finding {
+	fix := "set the column's field to the name in Redis, or set absent: keep"
+	if f.route.IsCustom() {
+		fix = fmt.Sprintf("set the field of :%s to the name in Redis, or handle NULL with COALESCE", f.column.Name)
+	}
 	finding := flushstate.Finding{
 		Code:        flushstate.CodeErased,
 		IsWarning:   f.counts.Erased >= manyEntries && !f.hasRun && !f.rules.MayBeRestored && !f.mayBeUnfinished(),
-		Consequence: fmt.Sprintf("NULL would replace the stored values of the column %q", f.column.Name),
-		Remedy:      "unless that is intended, set the column's field to the name in Redis, or set absent: keep",
+		Consequence: fmt.Sprintf("NULL would replace the stored values of the column %q", f.target),
+		Remedy:      "unless that is intended, " + fix,
 	}
 	if f.rules.MayBeRestored {
 		finding.Consequence += ", unless a trigger keeps them"
 	}
 	if finding.IsWarning {
-		finding.Remedy = "set the column's field to the name in Redis, or set absent: keep; to clear the column, " +
-			adviseIgnoring(finding.Code, f.route, f.column.Name)
+		finding.Remedy = fix + "; to clear the column, " + adviseIgnoring(finding.Code, f.route, f.column.Name)
 	}
 	return finding
 }

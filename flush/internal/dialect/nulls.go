@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
 // NullRules say what the database does if a write has no value for a column.
@@ -16,43 +18,71 @@ type NullRules struct {
 	MayBeRestored bool // a trigger seems to handle this column, so it may keep the stored value
 }
 
-// ReadNullRules returns the rules for each of the mapping's columns that the table has, apart from its key.
+// ReadNullRules returns the rules for each of the mapping's columns, apart from its key.
 func (db *DB) ReadNullRules(ctx context.Context, q Queryer, t *Table) (map[string]NullRules, error) {
 	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
 
-	fillsTimestamps := p.server.facts().fillsNullTimestamps
-	mayHaveTrigger := p.hasTriggers() || p.hasTrait(hiddenTriggers)
 	rules := make(map[string]NullRules)
 	for _, mapped := range t.Columns {
-		c := p.findColumn(mapped.Name)
-		if c == nil {
-			continue
-		}
-		rules[mapped.Name] = NullRules{
-			IsNotNull:     c.isNotNull,
-			HasDefault:    c.hasDefault,
-			MayBeFilled:   mayHaveTrigger || fillsTimestamps && strings.HasPrefix(c.typ, "timestamp"),
-			MayBeRestored: p.mayHaveTriggerFor(c.name),
-		}
+		rules[mapped.Name] = p.nullRulesOf(mapped.Name)
 	}
 	return rules, nil
+}
+
+// FindNullTarget returns a column that the user's statements set to NULL in existing rows if a parameter is NULL, or "".
+// param is an index in names, which lists all parameters.
+func (db *DB) FindNullTarget(ctx context.Context, q Queryer, texts, names []string, param int) (string, NullRules, error) {
+	statements, err := usersql.Parse(&db.server.facts().syntax, texts, names)
+	if err != nil {
+		return "", NullRules{}, err
+	}
+	for _, s := range statements {
+		target, found := s.FindNullAssignment(param)
+		if !found {
+			continue
+		}
+
+		// If the catalog lacks the table under this spelling, there are no rules that could excuse the NULL.
+		name := strings.TrimPrefix(target.Table.Schema+"."+target.Table.Name, ".")
+		info := newTableInfo(db.server, &Table{Name: name, Write: Update, KeepsRows: true, IsTaken: true})
+		if err := db.WithSettings(ctx, q, func(q Queryer) error { return info.readCatalog(ctx, q) }); err != nil {
+			return "", NullRules{}, err
+		}
+		return target.Column, info.nullRulesOf(target.Column), nil
+	}
+	return "", NullRules{}, nil
+}
+
+// nullRulesOf returns the rules for a column, or none if the table lacks it.
+func (info *tableInfo) nullRulesOf(column string) NullRules {
+	c := info.findColumn(column)
+	if c == nil {
+		return NullRules{}
+	}
+	fillsTimestamp := info.server.facts().fillsNullTimestamps && strings.HasPrefix(c.typ, "timestamp")
+	return NullRules{
+		IsNotNull:     c.isNotNull,
+		HasDefault:    c.hasDefault,
+		MayBeFilled:   info.hasTriggers() || info.hasTrait(hiddenTriggers) || fillsTimestamp,
+		MayBeRestored: info.mayHaveTriggerFor(c.name),
+	}
 }
 
 // mayHaveTriggerFor reports whether a trigger names a column or uses the whole old row, or its source is unknown. The
 // common trigger that only sets updated_at does neither.
 //
 // It doesn't assume a trigger just because MySQL would hide it. That is so for most users, and few tables have one.
-func (p *plan) mayHaveTriggerFor(column string) bool {
+func (info *tableInfo) mayHaveTriggerFor(column string) bool {
 	// PostgreSQL lists the source of an otherTrigger as a writeTrigger, unless it is a rule.
-	hasUnknownSource := slices.Contains(p.traits[otherTrigger], "") && !p.hasTrait(writeTrigger) && !p.hasTrait(hiddenTriggers)
-	if hasUnknownSource || analyzeUpdateTriggers(p.table, p.traits[updateTrigger]).usesOldRow {
+	hasUnknownSource := slices.Contains(info.traits[otherTrigger], "") && !info.hasTrait(writeTrigger) && !info.hasTrait(hiddenTriggers)
+	if hasUnknownSource || analyzeUpdateTriggers(info.table, info.traits[updateTrigger]).usesOldRow {
 		return true
 	}
 
-	sources := slices.Concat(p.traits[updateTrigger], p.traits[otherTrigger], p.traits[writeTrigger])
+	sources := slices.Concat(info.traits[updateTrigger], info.traits[otherTrigger], info.traits[writeTrigger])
 	return slices.ContainsFunc(sources, nameAsWord(column).MatchString)
 }
 

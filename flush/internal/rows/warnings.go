@@ -149,24 +149,29 @@ func (l *linter) warnOfGuessedParameters() {
 	}
 }
 
-// warnOfNullParameters looks for numeric SQL parameters that are NULL if a consumed hash lacks their field.
-func (l *linter) warnOfNullParameters() {
-	if !l.IsTaken || !l.readsWholeHashes() {
-		return
-	}
-
+// NullableParameters returns the indexes of the numeric SQL parameters that are NULL if a consumed hash lacks their field.
+func (m *Mapper) NullableParameters() (indexes []int) {
 	// A hash is consumed only if it has a non-key field, so one can be missing only if there are several.
-	nonKeyFields := len(l.fieldColumns) - l.keyFieldCount
-	if nonKeyFields <= 1 {
-		return
+	nonKeyFields := len(m.fieldColumns) - m.keyFieldCount
+	if !m.IsTaken || m.Kind() != Hash || nonKeyFields <= 1 {
+		return nil
 	}
 
-	var nullable []string
-	for _, c := range l.columns[l.keyWidth:] {
+	for i := m.keyWidth; i < len(m.columns); i++ {
+		c := &m.columns[i]
 		isNumericField := c.origin == fromField && c.Type.Kind.IsNumber()
 		if isNumericField && c.Default == nil && !c.Required {
-			nullable = append(nullable, ":"+c.Name)
+			indexes = append(indexes, i)
 		}
+	}
+	return indexes
+}
+
+// warnOfNullParameters looks for NullableParameters.
+func (l *linter) warnOfNullParameters() {
+	var nullable []string
+	for _, i := range l.NullableParameters() {
+		nullable = append(nullable, ":"+l.columns[i].Name)
 	}
 	if len(nullable) > 0 {
 		l.add(flushstate.Finding{
