@@ -123,7 +123,7 @@ func TestRunNowStartsOneRun(t *testing.T) {
 
 	perform(t, tab, chromedp.Navigate(loginURL(dashboard, viewerLogin, ownSite, job)))
 	waitForText(t, tab, "every 24h")
-	waitForText(t, tab, "idle")
+	waitForText(t, tab, "no runs yet")
 	waitUntil(t, tab, "a viewer sees no actions", hasNoActions)
 
 	perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, job)))

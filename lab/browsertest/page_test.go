@@ -35,6 +35,8 @@ func emulatePhone() chromedp.Action[chromedp.Void] {
 	return chromedp.EmulateViewport(phoneWidth, phoneHeight)
 }
 
+func emulateDesktop() chromedp.Action[chromedp.Void] { return chromedp.EmulateViewport(1280, 800) }
+
 func setColorScheme(t *testing.T, tab context.Context, scheme string) {
 	t.Helper()
 	features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
@@ -116,7 +118,7 @@ func waitForOverview(t *testing.T, tab context.Context) {
 		waitForText(t, tab, text)
 	}
 	waitUntil(t, tab, "there is a countdown",
-		`/^(\d+d)?(\d+h)?(\d+m)?(\d+s)?$/.test(document.querySelector("td.count").innerText)`)
+		`/^in (\d+d)?(\d+h)?(\d+m)?(\d+s)?$/.test(document.querySelector(".count").innerText)`)
 }
 
 // hasEnoughContrast is true if all text is readable with low vision or color blindness:
@@ -166,6 +168,7 @@ func TestDashboardIsAccessibleAndRefreshes(t *testing.T) {
 		text, _ := chromedp.Run(tab, chromedp.Evaluate[string](`document.getElementById("clock").innerText`))
 		return text
 	}
+	perform(t, tab, emulateDesktop())
 	for _, scriptsDisabled := range []bool{true, false} {
 		params := emulation.SetScriptExecutionDisabledParams{Value: scriptsDisabled}
 		_, err := chromedp.Call(tab, emulation.SetScriptExecutionDisabled, params)
@@ -212,8 +215,10 @@ func TestDashboardIsAccessibleAndRefreshes(t *testing.T) {
 
 	// A failover appears without a reload.
 	perform(t, tab, chromedp.Navigate(dashboard.URL))
+	waitUntil(t, tab, "the dark overview has enough contrast", hasEnoughContrast)
 	activeWorker := func() string {
-		label, _ := chromedp.Run(tab, chromedp.Evaluate[string](`document.querySelector("#flushes td").firstChild.data`))
+		const script = `document.querySelector("#flushes .workers").textContent.match(/^on (.*), /)[1]`
+		label, _ := chromedp.Run(tab, chromedp.Evaluate[string](script))
 		return label
 	}
 	before := activeWorker()
@@ -334,8 +339,12 @@ mappings:
 		waitUntil(t, tab, "the page has no secret", `!document.documentElement.outerHTML.includes("hunter2")`)
 	}
 
-	perform(t, tab, emulatePhone(), chromedp.Navigate(dashboard.URL))
-	assertPage("app.crontab:2", "app.crontab:3", "<img src=x>:{id} → post", "and 1 more")
+	perform(t, tab, emulateDesktop(), chromedp.Navigate(dashboard.URL))
+	for _, text := range []string{"app.crontab:2", "app.crontab:3", "<img src=x>:{id} → post", "and 1 more"} {
+		waitForText(t, tab, text)
+	}
+	perform(t, tab, emulatePhone())
+	assertPage()
 
 	click(t, tab, "#schedules th[scope=row] a")
 	assertPage("Source", "app.crontab:")

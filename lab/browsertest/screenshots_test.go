@@ -5,10 +5,12 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,10 +39,11 @@ func TestScreenshots(t *testing.T) {
 	}
 	tab := openBrowser(t)
 	redis := redistest.Start(t)
-	dashboard := binarytest.Serve(t, redis.URL())
-	perform(t, tab, chromedp.Navigate(dashboard.URL))
+	users := binarytest.WriteFile(t, "users.txt", binarytest.UsersText)
+	dashboard := binarytest.Serve(t, redis.URL(), "--users", users, "--host", ownSite)
+	perform(t, tab, emulateDesktop(), chromedp.Navigate(operatorURL(dashboard, ownSite, "/")))
 
-	shop := exampleShop{t: t, conn: goredisconn.New(binarytest.Redis(t, redis))}
+	shop := exampleShop{t: t, conn: goredisconn.New(binarytest.Redis(t, redis)), exports: new(atomic.Int32)}
 	shop.holdLock("search:reindex", "indexer-1/1873")
 	carts := shop.newFlushJob("carts", "cart", "total_cents")
 	stopFirstWorker := carts.startWorker("worker-1/2417")
@@ -58,11 +61,19 @@ func TestScreenshots(t *testing.T) {
 	shop.startScheduler("cron-2/1395")
 	waitForText(t, tab, "2 schedulers")
 
-	// Cause a parked key, a failed run, a failover and lock contention.
+	// Cause a parked key, failed runs, a pause, a failover and lock contention.
 	require.NoError(t, inventory.producer.Set(t.Context(), "stock:0", "quantity", "n/a"))
-	for _, job := range []string{"billing/send-invoices", "billing/export-ledger"} {
-		runBinary(t, "schedule", "trigger", job, "--wait", "--redis", redis.URL())
+	for range exportsBeforeFailure + 2 {
+		for _, job := range []string{"billing/send-invoices", "billing/export-ledger"} {
+			runBinary(t, "schedule", "trigger", job, "--wait", "--redis", redis.URL())
+		}
 	}
+	perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, "/schedules/billing/send-invoices")))
+	pressButton(t, tab, "Pause...")
+	typeReason(t, tab, "the tax table is wrong")
+	pressButton(t, tab, "Pause")
+	waitForText(t, tab, "JOB PAUSED")
+	perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, "/")))
 	waitForText(t, tab, "RUN FAILED")
 	stopFirstWorker()
 	waitForText(t, tab, "took over from")
@@ -73,7 +84,7 @@ func TestScreenshots(t *testing.T) {
 
 	_, err := chromedp.Call(tab, emulation.SetScrollbarsHidden, emulation.SetScrollbarsHiddenParams{Hidden: true})
 	require.NoError(t, err)
-	const desktopWidth, minHeight = 1400, 600
+	const desktopWidth, minHeight = 1280, 600
 	for _, shot := range []struct {
 		name, path, scheme string
 		width              int64
@@ -86,7 +97,7 @@ func TestScreenshots(t *testing.T) {
 		{name: "job", path: "/schedules/billing/export-ledger", scheme: "light", width: desktopWidth},
 	} {
 		setColorScheme(t, tab, shot.scheme)
-		perform(t, tab, chromedp.EmulateViewport(shot.width, minHeight), chromedp.Navigate(dashboard.URL+shot.path))
+		perform(t, tab, chromedp.EmulateViewport(shot.width, minHeight), chromedp.Navigate(operatorURL(dashboard, ownSite, shot.path)))
 		png, err := chromedp.Run(tab, chromedp.FullScreenshot(100))
 		require.NoError(t, err, shot.name)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, shot.name+".png"), png, 0o644))
@@ -96,9 +107,12 @@ func TestScreenshots(t *testing.T) {
 // An exampleShop runs the services in the screenshots. They use the library, which accepts any label. The binary would
 // show the name of the host that runs the test.
 type exampleShop struct {
-	t    *testing.T
-	conn lockkeeper.Conn
+	t       *testing.T
+	conn    lockkeeper.Conn
+	exports *atomic.Int32 // runs of export-ledger, on all schedulers
 }
+
+const exportsBeforeFailure = 6
 
 func (s exampleShop) newClient(label string) *lockkeeper.Client {
 	locks, err := lockkeeper.New(s.conn, lockkeeper.Config{Label: label})
@@ -133,17 +147,24 @@ func (s exampleShop) holdLock(name, label string) {
 func (s exampleShop) startScheduler(label string) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(s.t, err)
-	job := func(name string, when schedule.When, duration time.Duration, result error) schedule.Job {
+	job := func(name string, when schedule.When, duration time.Duration, result func() error) schedule.Job {
 		return schedule.Job{Name: name, When: when, Run: func(context.Context, schedule.Tick) error {
-			time.Sleep(duration)
-			return result
+			time.Sleep(duration/2 + rand.N(duration/2))
+			return result()
 		}}
+	}
+	succeed := func() error { return nil }
+	export := func() error {
+		if s.exports.Add(1) > exportsBeforeFailure {
+			return errors.New("upload timed out")
+		}
+		return nil
 	}
 
 	scheduler, err := schedule.New(s.newClient(label), schedule.Config{Name: "billing", Label: label},
-		job("export-ledger", schedule.Cron("30 2 * * MON-FRI", berlin), 2*time.Second, errors.New("upload timed out")),
-		job("send-invoices", schedule.Cron("*/15 * * * *", berlin), 1400*time.Millisecond, nil),
-		job("sync-payments", schedule.Every(10*time.Second), 7300*time.Millisecond, nil),
+		job("export-ledger", schedule.Cron("30 2 * * MON-FRI", berlin), 2*time.Second, export),
+		job("send-invoices", schedule.Cron("*/15 * * * *", berlin), 1400*time.Millisecond, succeed),
+		job("sync-payments", schedule.Every(3*time.Second), 1200*time.Millisecond, succeed),
 	)
 	require.NoError(s.t, err)
 	s.start(scheduler.Run)

@@ -10,6 +10,7 @@ import (
 type Fix struct {
 	Advice      string // ends with the word or colon that introduces Command, if there is one
 	Command     string // a shell command, or Go code for a job that is defined in Go
+	Verb        string // the subcommand in Command, such as "resume", if it is one for the job itself
 	InGo        string // the Go equivalent of Command, if it is unknown where the job is defined
 	IsReference bool   // it only says where to find details
 	Alternative *Fix   // continues the sentence with a second command

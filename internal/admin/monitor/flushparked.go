@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -18,6 +19,8 @@ type parkedCauses struct {
 	noRow   int // no_row: drop would have dropped them
 
 	overwriting int // see flush.Parked.MayOverwrite
+
+	first time.Time // when the oldest was parked
 }
 
 // ReadParkedCauses classifies up to limit parked entries and reevaluates the job's states. It ignores errors, which
@@ -45,6 +48,10 @@ const codeProbablyWritten = "probably_written" // the database has entries that 
 
 func (c *parkedCauses) add(p *flush.Parked) {
 	c.read++
+	if c.first.IsZero() || p.First.Before(c.first) {
+		c.first = p.First
+	}
+
 	if p.MayOverwrite {
 		c.overwriting++
 	}

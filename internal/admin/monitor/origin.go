@@ -46,10 +46,10 @@ func (o Origin) Command(verb string, args ...string) string {
 func (o Origin) suggest(advice, verb string, args ...string) Fix {
 	inGo := o.goEquivalent(verb, args)
 	if inGo != "" && o.isGo() {
-		return Fix{Advice: advice, Command: inGo}
+		return Fix{Advice: advice, Command: inGo, Verb: verb}
 	}
 
-	return Fix{Advice: advice, Command: o.shellCommand(verb, args), InGo: inGo}
+	return Fix{Advice: advice, Command: o.shellCommand(verb, args), Verb: verb, InGo: inGo}
 }
 
 func (o Origin) shellCommand(verb string, args []string) string {

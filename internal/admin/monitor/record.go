@@ -48,20 +48,21 @@ type Sample struct {
 	OutKnown bool
 }
 
-func newSample(f *Flush, now time.Time) Sample {
-	s := Sample{At: now}
-	if now.Sub(f.At) > SampleMaxAge { // reads are failing, and f is the last known state
-		return s
+// Sample returns the job's current lag and throughput.
+func (s *Flush) Sample(now time.Time) Sample {
+	sample := Sample{At: now}
+	if now.Sub(s.At) > SampleMaxAge { // reads are failing, and s is the last known state
+		return sample
 	}
 
-	s.Oldest = f.oldest()
-	s.OldestKnown = f.isOldestKnown()
-	if f.HasRates() {
-		s.Out = f.Rates.Out
-		s.OutKnown = true
+	sample.Oldest = s.oldest()
+	sample.OldestKnown = s.isOldestKnown()
+	if s.HasRates() {
+		sample.Out = s.Rates.Out
+		sample.OutKnown = true
 	}
 
-	return s
+	return sample
 }
 
 // A record is the in-memory history of changes between overviews, and of flush job samples.
@@ -71,6 +72,7 @@ type record struct {
 	urgent  int       // how many of its states fail a check
 	changes []Change  // newest first
 	states  map[subject]string
+	onsets  map[subject]onset
 	watch   Watch
 	wasAll  bool                   // the last overview listed every lock
 	active  map[string]FlushLeader // last known active worker, by flush job
@@ -129,6 +131,7 @@ func (r *record) update(o *Overview) []Change {
 		}
 
 		r.updateLocks(o)
+		r.updateOnsets(o)
 		if o.Redis.Answers {
 			r.updateFlushes(o)
 			r.updateStates(o, isFirst)
@@ -191,7 +194,7 @@ func (r *record) updateLocks(o *Overview) {
 func (r *record) updateFlushes(o *Overview) {
 	for _, f := range o.Flushes {
 		if n := len(r.tracks[f.Job]); n == 0 || o.At.Sub(r.tracks[f.Job][n-1].At) >= recordInterval*9/10 {
-			track := append(r.tracks[f.Job], newSample(f, o.At))
+			track := append(r.tracks[f.Job], f.Sample(o.At))
 			old := slices.IndexFunc(track, func(s Sample) bool { return o.At.Sub(s.At) <= sampleRetention })
 			r.tracks[f.Job] = track[old:]
 		}

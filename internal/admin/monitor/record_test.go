@@ -55,7 +55,7 @@ func TestSampleMarksUnknownValues(t *testing.T) {
 			job := flushWithStatus(tt.status)
 			job.Rates = &Rates{}
 
-			got := newSample(job, now.Add(tt.age))
+			got := job.Sample(now.Add(tt.age))
 
 			assert.Equal(t, got.OldestKnown, tt.oldestKnown)
 			assert.Equal(t, got.OutKnown, tt.outKnown)

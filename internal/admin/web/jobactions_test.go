@@ -46,7 +46,8 @@ func TestRepeatedCancelReportsTheCancellation(t *testing.T) {
 
 	_, err = observer.Trigger(t.Context(), "report", schedule.Request{By: "eve"})
 	require.NoError(t, err)
-	page.press("Cancel trigger", 1).requireText("was already canceled", "by eve, and that run will still start")
+	page.press("Cancel trigger", 1).requireText("was already canceled", "by eve, and that run will still start",
+		"to cancel it: &#34;Cancel trigger&#34; on the job&#39;s page")
 }
 
 func TestCancelRejectsInvalidTriggerTime(t *testing.T) {

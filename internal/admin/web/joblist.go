@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
-	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 const (
@@ -51,6 +50,7 @@ type jobFilter struct {
 
 	base  target     // the unfiltered page, relative to the home page
 	query url.Values // the filter and the page numbers
+	shown []string   // see rowsParameter
 }
 
 // filterJobs reads the filter from a query string, and keeps it in the page's links to itself. Call it after prepare.
@@ -59,6 +59,7 @@ func (p *page) filterJobs(query url.Values) {
 		Name:  strings.TrimSpace(query.Get(nameParameter)),
 		base:  target{p.Here.Path, maps.Clone(p.Here.Query)},
 		query: url.Values{},
+		shown: strings.Split(query.Get(rowsParameter), "."),
 	}
 	f.Attention, _ = strconv.ParseBool(query.Get(attentionParameter))
 	if query.Has("refresh") {
@@ -119,11 +120,11 @@ type pager struct {
 }
 
 // paginate returns the page that a query parameter selects, or the nearest one that exists. If the jobs need several
-// pages, it sorts them in place, most urgent first.
-func paginate[T any](f *jobFilter, parameter string, jobs []T, rank func(T) urgency) ([]T, pager) {
+// pages, it sorts them in place, most urgent first. A refresh keeps its rows instead.
+func paginate[T tableRow](f *jobFilter, parameter string, jobs []T) ([]T, pager) {
 	pages := max(1, (len(jobs)+jobsPerPage-1)/jobsPerPage)
 	if pages > 1 {
-		slices.SortStableFunc(jobs, func(a, b T) int { return cmp.Compare(rank(b), rank(a)) })
+		slices.SortStableFunc(jobs, func(a, b T) int { return cmp.Compare(b.common().urgency, a.common().urgency) })
 	}
 
 	linkTo := func(number int) string {
@@ -138,7 +139,7 @@ func paginate[T any](f *jobFilter, parameter string, jobs []T, rank func(T) urge
 	number = min(max(number, 1), pages)
 	start := (number - 1) * jobsPerPage
 	end := min(start+jobsPerPage, len(jobs))
-	return jobs[start:end], pager{
+	return keepOrder(f.shown, jobs, jobs[start:end]), pager{
 		First: start + 1, Last: end, Total: len(jobs),
 		Previous: linkTo(number - 1), Next: linkTo(number + 1),
 	}
@@ -154,18 +155,12 @@ type scheduleTable struct {
 type jobGroup struct {
 	ID       string // unique in the page
 	Schedule *monitor.Schedule
-	Jobs     []schedule.JobStatus
-}
-
-type scheduledJob struct {
-	schedule *monitor.Schedule
-	status   *schedule.JobStatus
-	urgency  urgency
+	Jobs     []*jobRow
 }
 
 // scheduledJobs returns the selected page of the schedules' jobs.
 func (f *jobFilter) scheduledJobs(schedules ...*monitor.Schedule) scheduleTable {
-	var jobs []scheduledJob
+	var jobs []*jobRow
 	var jobless []jobGroup
 	for _, s := range schedules {
 		jobs = append(jobs, f.matchingJobs(s)...)
@@ -174,11 +169,11 @@ func (f *jobFilter) scheduledJobs(schedules ...*monitor.Schedule) scheduleTable 
 		}
 	}
 
-	jobs, position := paginate(f, pageParameter, jobs, func(j scheduledJob) urgency { return j.urgency })
+	jobs, position := paginate(f, pageParameter, jobs)
 	return scheduleTable{append(groupBySchedule(jobs), jobless...), position}
 }
 
-func (f *jobFilter) matchingJobs(s *monitor.Schedule) (jobs []scheduledJob) {
+func (f *jobFilter) matchingJobs(s *monitor.Schedule) (jobs []*jobRow) {
 	shared := healthy
 	byJob := make(map[string]urgency)
 	for _, state := range s.States {
@@ -193,28 +188,31 @@ func (f *jobFilter) matchingJobs(s *monitor.Schedule) (jobs []scheduledJob) {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
 		if u := max(shared, byJob[j.Name]); f.matches(s.Schedule+"/"+j.Name, u) {
-			jobs = append(jobs, scheduledJob{s, j, u})
+			jobs = append(jobs, &jobRow{
+				row:          row{ID: "job-" + s.Schedule + "/" + j.Name, urgency: u},
+				ScheduledJob: monitor.ScheduledJob{Schedule: s, Job: j},
+			})
 		}
 	}
 
 	return jobs
 }
 
-func groupBySchedule(jobs []scheduledJob) (groups []jobGroup) {
+func groupBySchedule(jobs []*jobRow) (groups []jobGroup) {
 	groupCounts := make(map[*monitor.Schedule]int)
 	for i, j := range jobs {
-		if i == 0 || j.schedule != jobs[i-1].schedule {
-			id := "schedule-" + j.schedule.Schedule
-			if earlier := groupCounts[j.schedule]; earlier > 0 {
+		if i == 0 || j.Schedule != jobs[i-1].Schedule {
+			id := "schedule-" + j.Schedule.Schedule
+			if earlier := groupCounts[j.Schedule]; earlier > 0 {
 				id = fmt.Sprintf("%s/%d", id, earlier)
 			}
 
-			groupCounts[j.schedule]++
-			groups = append(groups, jobGroup{ID: id, Schedule: j.schedule})
+			groupCounts[j.Schedule]++
+			groups = append(groups, jobGroup{ID: id, Schedule: j.Schedule})
 		}
 
 		last := &groups[len(groups)-1]
-		last.Jobs = append(last.Jobs, *j.status)
+		last.Jobs = append(last.Jobs, j)
 	}
 
 	return groups
@@ -222,7 +220,7 @@ func groupBySchedule(jobs []scheduledJob) (groups []jobGroup) {
 
 // A flushTable is one page of flush jobs.
 type flushTable struct {
-	Jobs  []*monitor.Flush
+	Jobs  []*flushRow
 	Pager pager
 }
 
@@ -235,7 +233,7 @@ func (f *jobFilter) flushJobs(o *monitor.Overview) flushTable {
 		}
 	}
 
-	var jobs []*monitor.Flush
+	var jobs []*flushRow
 	for _, j := range o.Flushes {
 		if !j.Health().OK {
 			byJob[j.Job] = failing
@@ -244,10 +242,10 @@ func (f *jobFilter) flushJobs(o *monitor.Overview) flushTable {
 		}
 
 		if f.matches(j.Job, byJob[j.Job]) {
-			jobs = append(jobs, j)
+			jobs = append(jobs, &flushRow{row: row{ID: "flush-" + j.Job, urgency: byJob[j.Job]}, Flush: j})
 		}
 	}
 
-	jobs, position := paginate(f, flushPageParameter, jobs, func(j *monitor.Flush) urgency { return byJob[j.Job] })
+	jobs, position := paginate(f, flushPageParameter, jobs)
 	return flushTable{jobs, position}
 }

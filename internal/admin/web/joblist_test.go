@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
@@ -30,6 +31,15 @@ func scheduleWith(name string, jobs int, states ...monitor.State) *monitor.Sched
 	return s
 }
 
+// keysOf returns the value of rowsParameter for jobs.
+func keysOf(jobs ...string) string {
+	var keys []string
+	for _, job := range jobs {
+		keys = append(keys, (&row{ID: "job-" + job}).Key())
+	}
+	return strings.Join(keys, ".")
+}
+
 func TestScheduledJobsAreFilteredAndPaged(t *testing.T) {
 	schedules := []*monitor.Schedule{
 		scheduleWith("app", 1000,
@@ -38,6 +48,11 @@ func TestScheduledJobsAreFilteredAndPaged(t *testing.T) {
 			monitor.State{Name: monitor.StateFailed, Job: "j999", Fails: true}),
 		scheduleWith("old", 1, monitor.State{Name: monitor.StateNoProcess, Fails: true}),
 	}
+	var firstFifty []string
+	for i := range 50 {
+		firstFifty = append(firstFifty, fmt.Sprintf("app/j%03d", i))
+	}
+
 	for _, tt := range []struct {
 		name, query, previous, next string
 		rows                        int
@@ -51,6 +66,12 @@ func TestScheduledJobsAreFilteredAndPaged(t *testing.T) {
 		{name: "one page keeps its order", query: "q=+APP/J99", rows: 10, first: []string{"app/j990"}},
 		{name: "needs attention", query: "attention=true", rows: 3, first: []string{"app/j500", "app/j999", "old/j000"}},
 		{name: "both filters", query: "attention=true&q=j9", rows: 1, first: []string{"app/j999"}},
+		{name: "a refresh keeps its order", query: "attention=true&rows=" + keysOf("old/j000", "app/j999", "app/j500"),
+			rows: 3, first: []string{"old/j000", "app/j999", "app/j500"}},
+		{name: "a refresh adds and removes rows", query: "attention=true&rows=" + keysOf("old/j000", "app/j001", "app/j500"),
+			rows: 3, first: []string{"old/j000", "app/j500", "app/j999"}},
+		{name: "a refresh keeps a full page", query: "rows=" + keysOf(firstFifty...), rows: 50, next: "?page=2", first: firstFifty},
+		{name: "invalid rows", query: "q=j99&rows=.x." + keysOf("app/j991", "app/j991"), rows: 10, first: []string{"app/j990", "app/j991", "app/j992"}},
 		{name: "no match", query: "q=other&page=2"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -61,7 +82,7 @@ func TestScheduledJobsAreFilteredAndPaged(t *testing.T) {
 				assert.False(t, slices.Contains(ids, group.ID), "duplicate ID", group.ID)
 				ids = append(ids, group.ID)
 				for _, j := range group.Jobs {
-					names = append(names, group.Schedule.Schedule+"/"+j.Name)
+					names = append(names, group.Schedule.Schedule+"/"+j.Job.Name)
 				}
 			}
 			require.Len(t, names, tt.rows)

@@ -82,7 +82,7 @@ func (h *handler) lockPage(w http.ResponseWriter, r *http.Request) {
 	p.Trail = []link{{Path: p.linkTo("locks"), Name: "Locks"}}
 	show(h, w, r, p, h.readLock(r), func(p *page, q lockkeeper.Queue) {
 		p.Data = monitor.NewQueue(&q)
-		p.States = []monitor.State{{Name: monitor.StateOK, Text: monitor.CheckLock(&q, true).Text}}
+		p.States = []monitor.State{{Name: monitor.StateOK, Text: rewordSlots(monitor.CheckLock(&q, true).Text)}}
 	})
 }
 

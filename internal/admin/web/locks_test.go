@@ -104,8 +104,8 @@ func TestPagesListSemaphoreHolders(t *testing.T) {
 	s.acquireSlots("{many}:x", 200, slices.Repeat([]string{"m"}, 102)...) // two more than a lock's page lists
 
 	for _, path := range []string{"/", "/locks"} {
-		s.open(path).requireText("&lt;b&gt; <small>slot 1 of 5</small>", "and 97 more",
-			"a ticket from c <small>slot 2 of 5</small> <small>(not adopted yet)</small>")
+		s.open(path).requireText("&lt;b&gt; <small>slot #1 in a semaphore of 5</small>", "and 97 more",
+			"a ticket from c <small>slot #2 in a semaphore of 5</small> <small>(not adopted yet)</small>")
 	}
 	s.open("/locks/exports").requireText("&lt;b&gt;<small>fencing token "+leases[1].Fence().String(),
 		"1<small>semaphore of 5</small>", "unless a process adopts the ticket")
@@ -124,8 +124,8 @@ func TestBreakButtonsRevokeOneOrAllHolders(t *testing.T) {
 	leases := s.acquireSlots("jobs/x", 5, "a", "b", "c", "d")
 
 	page := s.open("/locks/-?name=jobs%2Fx")
-	page.press("Break...", 2).requireText("Revoke jobs/x from b (slot 1 of 5)?", "The other holders keep the lock.").
-		press("Break this lease", 1).requireText("was revoked from b (slot 1 of 5, ", "3 holders (a, c, d) now hold it")
+	page.press("Break...", 2).requireText("Revoke jobs/x from b (slot #1 in a semaphore of 5)?", "The other holders keep the lock.").
+		press("Break this lease", 1).requireText("was revoked from b (slot #1 in a semaphore of 5, ", "3 holders (a, c, d) now hold it")
 
 	// The page is out of date now, and another holder has the slot.
 	s.acquireSlots("jobs/x", 5, "e")

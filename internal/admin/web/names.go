@@ -151,3 +151,8 @@ func redirect(w http.ResponseWriter, link string, status int) {
 	w.Header().Set("Location", link)
 	w.WriteHeader(status)
 }
+
+// runPath returns the link to a job's page with the output of a run.
+func runPath(name, job, run string) string {
+	return newTarget(jobPattern, name, job).with(url.Values{"run": {run}}).String()
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -90,6 +91,12 @@ func (h *handler) outputOfPage(r *http.Request, redis monitor.Redis) *shownOutpu
 	}
 
 	shown.Output, shown.Unread = out, errorText(err)
-	shown.Text = monitor.PrintableOutput(out.Text)
+	shown.Text = monitor.PrintableOutput(stripColors(out.Text))
 	return shown
 }
+
+// colorCode matches an ANSI SGR sequence, along with the sequences that tput sends before it and grep after it.
+var colorCode = regexp.MustCompile(`(\x1b\(B)?\x1b\[[0-9;:]*m(\x1b\[K)?`)
+
+// stripColors removes the color codes from a job's output. Other control sequences stay, to be shown as text.
+func stripColors(output string) string { return colorCode.ReplaceAllString(output, "") }

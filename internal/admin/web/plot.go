@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
-	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // A plot charts a value over the last hour, or since the server started.
@@ -84,7 +83,7 @@ func newPlot(title string, samples []monitor.Sample, now time.Time, value func(m
 	p.Summary += " in the last " + p.Window
 
 	line, area := paths(points, max(peak, 1)) // a few milliseconds must not look like a spike
-	p.SVG = template.HTML(fmt.Sprintf(`<svg viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s: %s"><path class="area" d="%s"/><path class="line" d="%s"/></svg>`,
+	p.SVG = template.HTML(fmt.Sprintf(`<svg class="plot" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img"><title>%s: %s</title><path class="area" d="%s"/><path class="line" d="%s"/></svg>`,
 		len(points)-1, plotHeight, title, p.Summary, area, line)) //nolint:gosec // it contains no user text
 	return p
 }
@@ -112,43 +111,4 @@ func paths(points []float64, top float64) (line, area string) {
 	}
 
 	return lines.String(), areas.String()
-}
-
-// maxRuns is how many runs a page shows.
-const maxRuns = 100
-
-// knownDuration returns how long a run took, or 0 if that is unknown.
-func knownDuration(run *schedule.Run) time.Duration {
-	if !run.IsEndKnown() {
-		return 0
-	}
-
-	return max(0, run.Ended.Sub(run.Started))
-}
-
-// strip draws a bar chart of run durations, oldest first. Failed runs have a colored background.
-func strip(runs []schedule.Run) template.HTML {
-	longest, failed := time.Second, 0
-	for i := range runs {
-		longest = max(longest, knownDuration(&runs[i]))
-		if runs[i].Outcome != schedule.OK {
-			failed++
-		}
-	}
-
-	var b strings.Builder
-	fmt.Fprintf(&b, `<svg class="strip" viewBox="0 0 %d 100" preserveAspectRatio="none" role="img" aria-label="%d of the last %s not ok">`,
-		maxRuns, failed, text.Count(len(runs), "run was", "runs were"))
-	for i, run := range slices.Backward(runs) {
-		x, kind := len(runs)-1-i, markOfRun(run.Outcome)
-		height := max(6, float64(knownDuration(&run))/float64(longest)*100)
-		if kind == "bad" {
-			fmt.Fprintf(&b, `<rect class="ground" x="%d" width=".8" height="100"/>`, x)
-		}
-
-		fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%.1f" width=".8" height="%.1f"/>`, kind, x, 100-height, height)
-	}
-
-	b.WriteString("</svg>")
-	return template.HTML(b.String()) //nolint:gosec // it contains no user text
 }

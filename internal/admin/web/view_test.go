@@ -37,20 +37,18 @@ func TestStatesMatchGoldenFile(t *testing.T) {
 func TestTimeUntilNextRun(t *testing.T) {
 	s := monitor.NewSchedule(monitor.ScheduleOnRedis("shop"), schedule.Status{Time: time.Now()})
 	for name, tt := range map[string]struct {
-		job                  schedule.JobStatus
-		wantCell, wantPhrase string
+		job  schedule.JobStatus
+		want string
 	}{
-		"later": {job: schedule.JobStatus{Next: s.At.Add(5 * time.Minute)}, wantCell: "5m", wantPhrase: "in 5m"},
-		"due":   {job: schedule.JobStatus{Next: s.At}, wantCell: "now", wantPhrase: "now"},
+		"later": {job: schedule.JobStatus{Next: s.At.Add(5 * time.Minute)}, want: "in 5m"},
+		"due":   {job: schedule.JobStatus{Next: s.At}, want: "now"},
 		"due during a run": {
-			job:        schedule.JobStatus{Next: s.At, Running: &schedule.Run{}},
-			wantCell:   "after the current run",
-			wantPhrase: "after the current run",
+			job:  schedule.JobStatus{Next: s.At, Running: &schedule.Run{}},
+			want: "after the current run",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			assert.Contains(t, renderTemplate(t, "next", []any{s, tt.job}), ">"+tt.wantCell+"</td>")
-			assert.Equal(t, nextIn(s, tt.job), tt.wantPhrase)
+			assert.Contains(t, renderTemplate(t, "next", []any{s, tt.job}), ">"+tt.want+"</span>")
 		})
 	}
 }

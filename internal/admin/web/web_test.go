@@ -36,6 +36,8 @@ type site struct {
 	redis *redistest.Server
 	locks *lockkeeper.Client
 	http  http.Handler
+
+	collector *monitor.Collector
 }
 
 func newSite(t *testing.T, configure func(*web.Config)) *site {
@@ -48,6 +50,7 @@ func newSite(t *testing.T, configure func(*web.Config)) *site {
 
 	c := monitor.NewCollector(s.locks)
 	c.SetTimeout(time.Hour)
+	s.collector = c
 	t.Cleanup(func() { c.Close(); _ = s.locks.Close(t.Context()); _ = rdb.Close() })
 
 	cfg := web.Config{Collector: c, Hosts: []string{"locks.example.com"}}

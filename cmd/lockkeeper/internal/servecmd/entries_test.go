@@ -38,7 +38,7 @@ func TestCountersAndQueuesAreShownWithoutConfigFile(t *testing.T) {
 	}
 
 	worker.Stop()
-	page.WaitForResponse("/", http.StatusOK, `"Oldest change">unknown<`)
+	page.WaitForResponse("/", http.StatusOK, `</svg><span>unknown</span><small></small>`)
 	clitest.Run(t, "status", "--redis", env.Server.URL()).Assert(t, cli.ExitOK, "backlog unknown", "")
 }
 

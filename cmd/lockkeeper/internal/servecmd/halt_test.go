@@ -34,7 +34,7 @@ func TestHaltIsReportedAndNoActionClearsIt(t *testing.T) {
 	load := "lockkeeper flush load --prefer database -f FILE --redis " + env.Server.URL() +
 		" # in Go: engine.Load(ctx, nil, flush.LoadOptions{Prefer: flush.PreferDatabase})" // no worker says which it is
 	page.WaitForResponse("/flush/players", http.StatusOK, "<pre><code>"+load+"</code></pre>")
-	page.WaitForResponse("/", http.StatusOK, `<use href="#mark-bad"/></svg>REDIS EMPTIED</small>`)
+	page.WaitForResponse("/", http.StatusOK, `<use href="#mark-bad"/></svg><b>halted (Redis emptied)</b> for `)
 
 	for path, status := range map[string]int{
 		"/flush/players":       http.StatusOK,

@@ -48,7 +48,7 @@ jobs:
 	page.WaitForResponse(output+"?offset=3", http.StatusOK, `"text":"secret`)
 	page.WaitForResponse(output+"?offset=-1", http.StatusBadRequest, "must be a byte offset")
 	page.WaitForResponse(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
-	page.WaitForResponse(jobPage, http.StatusOK, `<pre>&lt;b&gt;secret\x1b[0m`)
+	page.WaitForResponse(jobPage, http.StatusOK, "<pre>&lt;b&gt;secret\n")
 	page.WaitForResponse(jobPage, http.StatusOK, fmt.Sprintf(`name="run" value="%s"`, out.Run.ID))
 	page.WaitForResponse("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you selected has ended")
 
@@ -85,6 +85,6 @@ jobs:
 		return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0)
 	})
 
-	page.WaitForResponse("/", http.StatusOK, "lost<small>started ")
+	page.WaitForResponse("/", http.StatusOK, "<small>lost, started ")
 	page.WaitForResponse("/schedules/daily/sync", http.StatusOK, `<td data-label="Duration">unknown</td>`)
 }

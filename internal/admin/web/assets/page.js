@@ -40,11 +40,19 @@ function patch(old, now) {
 	}
 }
 
+// refreshURL lists the jobs on the screen, so that the server keeps them in place.
+function refreshURL() {
+	const url = new URL(location.href);
+	const keys = [...document.querySelectorAll("tr[data-key]")].map((row) => row.dataset.key);
+	if (keys.length > 0) url.searchParams.set("rows", keys.join("."));
+	return url;
+}
+
 async function refresh() {
 	if (isLoading) return;
 	isLoading = true;
 	try {
-		const response = await fetch(location.href, { signal: AbortSignal.timeout(10000) });
+		const response = await fetch(refreshURL(), { signal: AbortSignal.timeout(10000) });
 		const page = new DOMParser().parseFromString(await response.text(), "text/html");
 		if (!page.getElementById("main")) throw new Error(response.statusText);
 		document.title = page.title;

@@ -1,0 +1,143 @@
+package monitor
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+const (
+	// MaxRecentRuns is how many of a job's runs RecentRuns returns.
+	MaxRecentRuns = 100
+
+	maxHistories    = 500 // how many jobs' runs are cached
+	maxHistoryReads = 8   // concurrent requests
+)
+
+// A ScheduledJob is a job together with its schedule.
+type ScheduledJob struct {
+	Schedule *Schedule
+	Job      *schedule.JobStatus
+}
+
+func (j ScheduledJob) subject() subject { return subject{"schedule", j.Schedule.Schedule, j.Job.Name} }
+
+// histories caches the recent runs of jobs. An entry doesn't expire, because a job's status shows when it is outdated.
+type histories struct {
+	reading chan struct{} // a semaphore, so that concurrent viewers don't read the same history
+
+	mu   sync.Mutex
+	runs map[subject][]schedule.Run // newest first; never empty
+}
+
+// RecentRuns returns a job's runs, newest first, without sending a request. If ReadRecentRuns hasn't caught up with the
+// job, it returns only the latest run. Only lost runs have an Error.
+func (c *Collector) RecentRuns(j ScheduledJob) []schedule.Run {
+	runs, isCurrent := c.histories.load(j)
+	if !isCurrent {
+		return []schedule.Run{outlineOf(*j.Job.Latest)}
+	}
+
+	return runs
+}
+
+// ReadRecentRuns reads the history of each job that has run since the last read. It ignores errors, which leave
+// RecentRuns incomplete until a later call.
+func (c *Collector) ReadRecentRuns(ctx context.Context, jobs []ScheduledJob) {
+	ctx, cancel := context.WithTimeout(ctx, c.cache.timeout)
+	defer cancel()
+
+	select {
+	case c.histories.reading <- struct{}{}:
+		defer func() { <-c.histories.reading }()
+	case <-ctx.Done():
+		return
+	}
+
+	outdated := make(chan ScheduledJob, len(jobs))
+	for _, j := range jobs {
+		if _, isCurrent := c.histories.load(j); !isCurrent {
+			outdated <- j
+		}
+	}
+
+	close(outdated)
+	var reads sync.WaitGroup
+	for range min(len(outdated), maxHistoryReads) {
+		reads.Go(func() {
+			for j := range outdated {
+				c.readHistory(ctx, j)
+			}
+		})
+	}
+
+	reads.Wait()
+}
+
+func (c *Collector) readHistory(ctx context.Context, j ScheduledJob) {
+	o, err := schedule.NewObserver(c.locks, j.Schedule.Schedule, j.Job.Name)
+	if err != nil {
+		return
+	}
+
+	runs, err := o.History(ctx, j.Job.Name, MaxRecentRuns)
+	if err != nil || len(runs) == 0 {
+		return
+	}
+
+	for i := range runs {
+		runs[i] = outlineOf(runs[i])
+	}
+
+	c.histories.store(j.subject(), runs)
+}
+
+// load returns a job's cached runs, if they include its latest one.
+func (h *histories) load(j ScheduledJob) (runs []schedule.Run, isCurrent bool) {
+	if j.Job.Latest == nil {
+		return nil, true
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	runs = h.runs[j.subject()]
+	i := slices.Index(runs, outlineOf(*j.Job.Latest)) // the history can be newer than the status
+	if i < 0 {
+		return nil, false
+	}
+
+	return runs[i:], true
+}
+
+// store caches a job's runs. If the cache is full, it evicts an arbitrary job.
+func (h *histories) store(job subject, runs []schedule.Run) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	delete(h.runs, job)
+	for other := range h.runs {
+		if len(h.runs) < maxHistories {
+			break
+		}
+
+		delete(h.runs, other)
+	}
+
+	h.runs[job] = runs
+}
+
+// outlineOf returns a run without its error, which can be a kilobyte long. A lost run needs it for IsEndKnown.
+func outlineOf(run schedule.Run) schedule.Run {
+	if run.Outcome != schedule.Lost {
+		run.Error = ""
+	}
+
+	// These are substrings of the history entry, and would keep all of it in memory.
+	run.ID, run.Who = strings.Clone(run.ID), strings.Clone(run.Who)
+	run.Outcome = schedule.Outcome(strings.Clone(string(run.Outcome)))
+	return run
+}

@@ -1,0 +1,98 @@
+package web
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// A row is what scheduled jobs and flush jobs have in common in a table. The filter sets the ID and the urgency of
+// every job. Everything else is filled in only for the rows that a page shows.
+type row struct {
+	ID      string // unique in the page
+	Status  status
+	Buttons []button
+	urgency urgency
+}
+
+func (r *row) common() *row { return r }
+
+// Fragment returns the URL fragment that scrolls to the row.
+func (r *row) Fragment() string { return (&url.URL{Fragment: r.ID}).String() }
+
+// A jobRow is the data for the "job-row" template.
+type jobRow struct {
+	row
+	monitor.ScheduledJob
+	Strip strip
+}
+
+// fillJobRows completes the rows of a table. While Redis is down, it uses the runs that it has read before.
+func (h *handler) fillJobRows(r *http.Request, p *page, table scheduleTable) {
+	var rows []*jobRow
+	var jobs []monitor.ScheduledJob
+	for _, group := range table.Groups {
+		for _, row := range group.Jobs {
+			rows, jobs = append(rows, row), append(jobs, row.ScheduledJob)
+		}
+	}
+
+	if p.Redis.Answers {
+		h.collector.ReadRecentRuns(r.Context(), jobs)
+	}
+
+	for _, row := range rows {
+		runs := withInterrupted(row.Job, h.collector.RecentRuns(row.ScheduledJob))
+		row.Status = h.jobStatus(row.ScheduledJob, runs)
+		row.Strip = newStrip(row.ScheduledJob, runs, maxRowRuns)
+		if h.mayReadOutput(r) {
+			row.linkToOutput(p.Root, runs)
+		}
+
+		if p.User.MayAct {
+			row.Buttons = jobButtons(row.Schedule.Schedule, row.Job)
+		}
+	}
+}
+
+func (h *handler) jobStatus(j monitor.ScheduledJob, runs []schedule.Run) status {
+	facts := jobFacts{j, h.collector.JobCondition(j), runs}
+	return facts.status()
+}
+
+// linkToOutput makes each bar a link. Its ID lets it keep the keyboard focus when a new run shifts the strip.
+func (r *jobRow) linkToOutput(root string, runs []schedule.Run) {
+	for i := range r.Strip.Bars {
+		b := &r.Strip.Bars[i]
+		b.ID = "bar-" + r.Key() + "-" + runs[i].ID
+		b.Link = root + runPath(r.Schedule.Schedule, r.Job.Name, runs[i].ID)
+	}
+}
+
+// A flushRow is the data for the "flush-row" template.
+type flushRow struct {
+	row
+	Flush     *monitor.Flush
+	Lag, Rate plot
+}
+
+// rowPlotWindow is the longest period that the plots in a row cover.
+const rowPlotWindow = 15 * time.Minute
+
+// fillFlushRows completes the rows of a table, without reading from Redis.
+func (h *handler) fillFlushRows(p *page, table flushTable) {
+	for _, row := range table.Jobs {
+		f := row.Flush
+		samples := slices.DeleteFunc(h.collector.Samples(f.Job), func(s monitor.Sample) bool { return p.At.Sub(s.At) > rowPlotWindow })
+		plots := plotsOf(append(samples, f.Sample(p.At)), p.At) // the last recorded sample may be older than the row
+		row.Lag, row.Rate = plots[0], plots[1]
+		row.Status = flushStatus(f, h.collector.FlushCondition(f))
+		if p.User.MayAct {
+			row.Buttons = flushButtons(f)
+		}
+	}
+}

@@ -1,0 +1,155 @@
+package browsertest
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+)
+
+// Selectors for rows of the overview.
+const (
+	reportRow  = `[id="job-nightly/report"]`
+	playersRow = `#flush-players`
+)
+
+func serveWithUsers(t *testing.T, redis *redistest.Server) *binarytest.Dashboard {
+	t.Helper()
+	users := binarytest.WriteFile(t, "users.txt", binarytest.UsersText)
+	return binarytest.Serve(t, redis.URL(), "--users", users, "--host", ownSite)
+}
+
+// waitForCount waits until exactly n elements match a CSS selector.
+func waitForCount(t *testing.T, tab context.Context, selector string, n int) {
+	t.Helper()
+	script := fmt.Sprintf(`document.readyState === "complete" && document.querySelectorAll(%q).length === %d`, selector, n)
+	waitUntil(t, tab, fmt.Sprintf("%d elements match %s", n, selector), script)
+}
+
+// waitForStatus waits until the status in a row starts with text.
+func waitForStatus(t *testing.T, tab context.Context, row, text string) {
+	t.Helper()
+	script := fmt.Sprintf(`document.querySelector(%q).textContent.startsWith(%q)`, row+" .summary", text)
+	waitUntil(t, tab, row+" has the status "+text, script)
+}
+
+// pressInRow presses one of a row's buttons by keyboard.
+func pressInRow(t *testing.T, tab context.Context, row, label string) {
+	t.Helper()
+	const find = `[...document.querySelectorAll(%q)].find((button) => button.textContent === %q)`
+	useElement(t, tab, fmt.Sprintf(find, row+" button", label), "focus")
+	perform(t, tab, chromedp.KeyEvent(kb.Enter))
+}
+
+// A strip marks failures by shape, and grows without losing the focus. Its links lead to output that is shown as text.
+func TestStripLinksRunsToTheirOutput(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	script := binarytest.WriteFile(t, "report.sh", fmt.Sprintf(`test -e "$0.ran" && { echo later; exit; }
+touch "$0.ran"; printf '\033[31m%%s\033[0m\033[2J\n' '%s'; exit 3`, htmlOutput))
+	startNightly(t, redis, "schedule: nightly\njobs:\n  - {name: report, every: 24h, run: [sh, "+script+"]}\n")
+	run := func() { runBinary(t, "schedule", "trigger", "nightly/report", "--wait", "--redis", redis.URL()) }
+	run()
+	dashboard := serveWithUsers(t, redis)
+
+	perform(t, tab, emulateDesktop(), chromedp.Navigate(loginURL(dashboard, viewerLogin, ownSite, "/")))
+	waitForStatus(t, tab, reportRow, "failing for ")
+	waitForCount(t, tab, reportRow+" .strip .cross", 1)
+	waitForCount(t, tab, ".strip a, tr button", 0)
+
+	perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, "/")))
+	useElement(t, tab, fmt.Sprintf("document.querySelector(%q)", reportRow+" th a"), "focus")
+	perform(t, tab, chromedp.KeyEvent(kb.Tab))
+	run()
+	waitForStatus(t, tab, reportRow, "OK for ")
+	waitForCount(t, tab, reportRow+" .strip a", 2)
+	waitForCount(t, tab, reportRow+" .strip .cross", 1)
+	waitUntil(t, tab, "the failed run still has the focus", `/^failed: started .*, duration /.test(document.activeElement.textContent)`)
+
+	perform(t, tab, chromedp.KeyEvent(kb.Enter))
+	waitUntil(t, tab, "the output is text, without its color codes",
+		fmt.Sprintf(`document.querySelector(".log").innerText.trim() === %q`, htmlOutput+`\x1b[2J`))
+	waitForCount(t, tab, "img, main script", 0)
+}
+
+func TestRowButtonsRunPauseAndResume(t *testing.T) {
+	for _, tt := range []struct {
+		name            string
+		scriptsDisabled bool
+	}{
+		{name: "with JavaScript"},
+		{name: "without JavaScript", scriptsDisabled: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			tab := openBrowser(t)
+			redis := redistest.Start(t)
+			startNightly(t, redis, "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: exit 0}\n")
+			startFlush(t, redis, 1)
+			dashboard := serveWithUsers(t, redis)
+			params := emulation.SetScriptExecutionDisabledParams{Value: tt.scriptsDisabled}
+			_, err := chromedp.Call(tab, emulation.SetScriptExecutionDisabled, params)
+			require.NoError(t, err)
+
+			// A reload between focusing a button and pressing it would lose the key.
+			perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(dashboard, ownSite, "/?refresh=0")))
+			pressInRow(t, tab, reportRow, "Run now")
+			waitForText(t, tab, "report was triggered")
+			waitForStatus(t, tab, reportRow, "OK for ")
+			for _, row := range []string{reportRow, playersRow} {
+				waitForStatus(t, tab, row, "OK")
+				waitUntil(t, tab, row+" takes two lines", fmt.Sprintf(`document.querySelector(%q).offsetHeight < 60`, row))
+			}
+
+			for _, row := range []string{reportRow, playersRow} {
+				click(t, tab, row+" form:last-child button")
+				waitForText(t, tab, "until you resume the job")
+				useElement(t, tab, fmt.Sprintf(`Object.assign(document.getElementById("reason"), {value: %q})`, htmlOutput), "focus")
+				pressButton(t, tab, "Pause")
+				waitForStatus(t, tab, row, "paused")
+				waitUntil(t, tab, "the row and the result are on screen", isOnScreen(row+":target")+" && "+isOnScreen("#result"))
+				waitUntil(t, tab, "the reason is text",
+					fmt.Sprintf(`document.querySelector(%q).innerText.includes(%q)`, row, "by ann: "+htmlOutput))
+				waitForCount(t, tab, "img, body script", 0)
+				waitUntil(t, tab, "the page fits a phone", fitsPhone)
+
+				click(t, tab, row+" form:last-child button")
+				waitForStatus(t, tab, row, "OK")
+			}
+
+			waitForCount(t, tab, "#actions tbody tr", 5)
+		})
+	}
+}
+
+// With several pages, problems come first. A refresh must not move a row that the user may be about to press.
+func TestRowsKeepTheirOrderUntilReload(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	var config strings.Builder
+	config.WriteString("schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: exit 0}\n")
+	for i := range 59 {
+		fmt.Fprintf(&config, "  - {name: export-%02d, every: 24h, shell: exit 3}\n", i)
+	}
+	startNightly(t, redis, config.String())
+	redistest.WaitFor(t, "all jobs register", func() bool {
+		return strings.Count(runBinary(t, "status", "--json", "--redis", redis.URL()).Stdout, `"when"`) == 60
+	})
+	dashboard := binarytest.Serve(t, redis.URL())
+	perform(t, tab, chromedp.Navigate(dashboard.URL))
+	waitUntil(t, tab, "the jobs are in order", listsJobs(50, "export-00", "export-01"))
+
+	runBinary(t, "schedule", "trigger", "nightly/export-20", "--wait", "--redis", redis.URL())
+
+	waitForStatus(t, tab, `[id="job-nightly/export-20"]`, "failing")
+	waitUntil(t, tab, "the order is the same", listsJobs(50, "export-00", "export-01"))
+	perform(t, tab, chromedp.Navigate(dashboard.URL))
+	waitUntil(t, tab, "a reload lists the problem first", listsJobs(50, "export-20", "export-00"))
+}
