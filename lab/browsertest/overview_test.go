@@ -114,7 +114,9 @@ func TestRowButtonsRunPauseAndResume(t *testing.T) {
 				useElement(t, tab, fmt.Sprintf(`Object.assign(document.getElementById("reason"), {value: %q})`, htmlOutput), "focus")
 				pressButton(t, tab, "Pause")
 				waitForStatus(t, tab, row, "paused")
-				waitUntil(t, tab, "the row and the result are on screen", isOnScreen(row+":target")+" && "+isOnScreen("#result"))
+				if !tt.scriptsDisabled { // a reload returns to the top
+					waitUntil(t, tab, "the row and the result are on screen", isOnScreen(row+":target")+" && "+isOnScreen("#result"))
+				}
 				waitUntil(t, tab, "the reason is text",
 					fmt.Sprintf(`document.querySelector(%q).innerText.includes(%q)`, row, "by ann: "+htmlOutput))
 				waitForCount(t, tab, "img, body script", 0)
