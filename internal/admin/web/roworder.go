@@ -26,7 +26,7 @@ type tableRow interface {
 }
 
 // keepOrder returns the shown rows that are still among all, in their order. If they are fewer than those of page, it
-// inserts that page's other rows, each after its predecessor.
+// inserts that page's other rows, each after its predecessor. Otherwise it appends those that need attention.
 func keepOrder[T tableRow](shown []string, all, page []T) []T {
 	byKey := make(map[string]T, len(all))
 	for _, r := range all {
@@ -45,8 +45,11 @@ func keepOrder[T tableRow](shown []string, all, page []T) []T {
 	next := 0
 	for _, r := range page {
 		i := slices.Index(rows, r)
-		if i < 0 && len(rows) < len(page) {
+		switch {
+		case i < 0 && len(rows) < len(page):
 			i, rows = next, slices.Insert(rows, next, r)
+		case i < 0 && r.common().urgency != healthy:
+			rows = append(rows, r)
 		}
 
 		next = i + 1

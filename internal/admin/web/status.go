@@ -46,7 +46,7 @@ func (f *jobFacts) status() status {
 		s.Word, s.Since, s.Detail = "missed", f.ago(j.At), "was due "+moment(j.At.In(f.Schedule.Zone(j)))
 	case monitor.StateJobPaused:
 		s.Word, s.Since = "paused", f.ago(j.Paused.Since)
-		s.Detail = text.Line("by " + cmp.Or(j.Paused.By, text.UnknownUser) + ": " + j.Paused.Reason)
+		s.Detail = pausedBy(j.Paused.By, j.Paused.Reason)
 	case monitor.StateNoProcess:
 		s.Word, s.Since = "no scheduler", lasting(monitor.Age{Duration: f.Schedule.Since(j.Seen)})
 	case monitor.StateForeign:
@@ -68,7 +68,15 @@ func (f *jobFacts) status() status {
 		s.Word = "Redis refuses writes"
 	}
 
+	if j.Paused != nil && f.condition.Name != monitor.StateJobPaused {
+		s.Detail = strings.TrimPrefix(s.Detail+"; paused "+pausedBy(j.Paused.By, j.Paused.Reason), "; ")
+	}
+
 	return s
+}
+
+func pausedBy(user, reason string) string {
+	return text.Line("by " + cmp.Or(user, text.UnknownUser) + ": " + reason)
 }
 
 // healthyStatus returns the status of a job that no state applies to.
@@ -77,7 +85,7 @@ func (f *jobFacts) healthyStatus() status {
 	hasSucceeded := j.Latest != nil && j.Latest.Outcome == schedule.OK
 	before := ""
 	if hasSucceeded {
-		before = strings.TrimSpace("OK " + lasting(f.streak()))
+		before = strings.TrimSpace("OK " + lasting(f.healthyAge()))
 	}
 
 	switch {
@@ -88,7 +96,7 @@ func (f *jobFacts) healthyStatus() status {
 	case !j.Retry.IsZero():
 		return status{Mark: "note", Word: "retrying", Since: in(j.Retry, f.Schedule.At), Detail: f.lastFailure() + "; " + f.lastSuccess()}
 	case hasSucceeded:
-		return status{Mark: "good", Word: "OK", Since: lasting(f.streak())}
+		return status{Mark: "good", Word: "OK", Since: lasting(f.healthyAge())}
 	case j.Latest != nil: // the next leader is about to replace the run
 		return status{Mark: "run", Word: "restarting", Detail: f.lastSuccess()}
 	case j.Done:
@@ -96,6 +104,17 @@ func (f *jobFacts) healthyStatus() status {
 	}
 
 	return status{Word: "no runs yet"}
+}
+
+// healthyAge returns how long the job's runs have succeeded, unless it was seen in another state since, such as late.
+func (f *jobFacts) healthyAge() monitor.Age {
+	streak, seen := f.streak(), f.condition.Age
+	hasRecovered := seen.Duration > 0 && !seen.IsMinimum
+	if hasRecovered && seen.Duration < streak.Duration {
+		return seen
+	}
+
+	return streak
 }
 
 // streak returns how long the job's runs have all succeeded, or all failed.
@@ -159,11 +178,16 @@ var flushWords = map[string]string{
 func flushStatus(f *monitor.Flush, c monitor.Condition) status {
 	s := status{Mark: markOf(c.State), Word: cmp.Or(flushWords[c.Name], strings.ToLower(c.Name)), Since: lasting(c.Age)}
 	i := slices.IndexFunc(f.Pauses, func(p monitor.FlushPause) bool { return p.Table == "" })
-	if c.Name != monitor.StatePaused || i < 0 {
+	if i < 0 {
 		return s
 	}
 
-	s.Detail = text.Line("by " + cmp.Or(f.Pauses[i].By, text.UnknownUser) + ": " + f.Pauses[i].Reason)
+	s.Detail = pausedBy(f.Pauses[i].By, f.Pauses[i].Reason)
+	if c.Name != monitor.StatePaused {
+		s.Detail = "paused " + s.Detail
+		return s
+	}
+
 	if c.Age.Duration > 0 {
 		s.Since = span(c.Age.Duration) + " ago" // "paused for 5m" would suggest that the pause ends by itself
 	}

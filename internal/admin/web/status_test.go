@@ -31,7 +31,8 @@ func TestEachJobHasOneStatus(t *testing.T) {
 		{name: "recovered", outcomes: []schedule.Outcome{ok, ok, failed, ok}, mark: "good", want: "OK for 2h"},
 		{name: "as long as the history", outcomes: []schedule.Outcome{ok, ok, ok}, mark: "good", want: "OK for 3h+"},
 		{name: "failing", outcomes: []schedule.Outcome{failed, failed, ok}, mark: "bad", want: "failing for 2h|failed; last success 3h ago"},
-		{name: "failing and paused", job: schedule.JobStatus{Paused: pause}, outcomes: []schedule.Outcome{failed}, mark: "bad", want: "failing for 1h"},
+		{name: "failing and paused", job: schedule.JobStatus{Paused: pause}, outcomes: []schedule.Outcome{failed}, mark: "bad",
+			want: "failing for 1h+|failed; no successful run yet; paused by ann: new disk"},
 		{name: "failing and running", job: schedule.JobStatus{Holder: holder, Running: running}, outcomes: []schedule.Outcome{failed},
 			mark: "bad", want: "failing for 1h+|failed; no successful run yet|running for 1m on web-1"},
 		{name: "interrupted", job: schedule.JobStatus{Interrupted: &schedule.Run{ID: "lost", Started: now.Add(-time.Minute)}},
@@ -76,4 +77,36 @@ func TestEachJobHasOneStatus(t *testing.T) {
 			assert.True(t, strings.HasPrefix(html.UnescapeString(cell), tt.want), cell, "want prefix", tt.want)
 		})
 	}
+}
+
+func TestHealthyAgeEndsAtTheLastProblem(t *testing.T) {
+	now := time.Date(2027, 3, 1, 9, 0, 0, 0, time.UTC)
+	run := schedule.Run{Outcome: schedule.OK, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
+	s := monitor.NewSchedule(monitor.ScheduleOnRedis("nightly"), schedule.Status{Time: now})
+	wholeHistory := monitor.Age{Duration: time.Hour, IsMinimum: true}
+
+	for _, tt := range []struct {
+		name       string
+		seen, want monitor.Age
+	}{
+		{name: "late a minute ago", seen: monitor.Age{Duration: time.Minute}, want: monitor.Age{Duration: time.Minute}},
+		{name: "watched for a minute", seen: monitor.Age{Duration: time.Minute, IsMinimum: true}, want: wholeHistory},
+		{name: "not watched", want: wholeHistory},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			facts := jobFacts{monitor.ScheduledJob{Schedule: s}, monitor.Condition{Age: tt.seen}, []schedule.Run{run}}
+
+			assert.Equal(t, facts.healthyAge(), tt.want)
+		})
+	}
+}
+
+func TestFailingFlushJobShowsItsPause(t *testing.T) {
+	var pause monitor.FlushPause
+	pause.By = "ann"
+	pause.Reason = "new disk"
+	f := &monitor.Flush{Pauses: []monitor.FlushPause{pause}}
+	parked := monitor.Condition{State: monitor.State{Name: monitor.StateParked, Fails: true}}
+
+	assert.Equal(t, flushStatus(f, parked).Detail, "paused by ann: new disk")
 }
