@@ -92,7 +92,7 @@ func hintForOtherSyntax(expr string) string {
 		return "the expression can't name a time zone; remove " + first + ", and set timezone: " + zone
 	case strings.EqualFold(strings.TrimPrefix(first, "@"), "every"):
 		if _, err := time.ParseDuration(rest); err != nil {
-			rest = "5m"
+			rest = "DURATION, such as 24h,"
 		}
 
 		return "an interval isn't a cron expression; write every: " + rest + " in a config file, or an expression such as */5 * * * *"

@@ -307,7 +307,7 @@ func TestParseErrorNamesFieldAndValidValues(t *testing.T) {
 		"0 0 31 2 */2":    "never matches",
 		"@reboot":         "unknown shorthand",
 		"@every 90s":      "write every: 90s in a config file",
-		"every day":       "write every: 5m in a config file",
+		"every day":       "write every: DURATION, such as 24h, in a config file",
 		"Daily":           `as in "@daily"`,
 
 		"CRON_TZ=Europe/Berlin 0 3 * * *": "remove CRON_TZ=Europe/Berlin, and set timezone: Europe/Berlin",
