@@ -33,7 +33,7 @@ func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, 
 	keyExpiry := lease.Deadline().Add(r.margin())
 	isAtRisk := keyExpiry.Before(end)
 	if r.isSharer() && !isAtRisk {
-		return r.shortenHold(ctx, lease, end)
+		return r.passToTicket(ctx, lease, end)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, min(time.Until(keyExpiry), maxHoldRetry))
@@ -54,8 +54,8 @@ func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, 
 		return nil
 	}
 
-	if r.isSharer() && time.Until(end) < r.ttl { // writeHold has granted a whole TTL
-		return r.shortenHold(ctx, lease, end)
+	if r.isSharer() {
+		return r.passToTicket(ctx, lease, end)
 	}
 
 	return nil
@@ -70,7 +70,7 @@ func (r *lockedRun) writeHold(ctx context.Context, lease *lockkeeper.Lease, end 
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 
-	if r.isSharer() { // Pass would release the lock if it failed
+	if r.isSharer() { // passToTicket can't be retried, so it waits until this has succeeded
 		return lease.Extend(ctx, max(r.ttl, time.Until(end)))
 	}
 
@@ -124,9 +124,9 @@ func (r *lockedRun) isOutage(err error) bool {
 	return !errors.As(err, &reply) || reply.Transient()
 }
 
-// shortenHold lets a slot or read lock, which has no Redis key of its own, expire before its TTL. It transfers the lease
+// passToTicket sets the exact expiry of a slot or read lock, which has no Redis key of its own. It transfers the lease
 // to a ticket that is never adopted, and returns an error if the lease was lost.
-func (r *lockedRun) shortenHold(ctx context.Context, lease *lockkeeper.Lease, end time.Time) error {
+func (r *lockedRun) passToTicket(ctx context.Context, lease *lockkeeper.Lease, end time.Time) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 

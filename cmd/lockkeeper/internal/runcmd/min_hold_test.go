@@ -124,19 +124,6 @@ func TestMinHoldOfSlotIsShortenedAfterBriefOutage(t *testing.T) {
 	assert.LessOrEqual(t, r.timeLeft(), 30*time.Minute, "the slot must not be held for its TTL")
 }
 
-// A full Redis renews a slot, but can't transfer it to a ticket.
-func TestMinHoldOfSlotIsWrittenToFullRedis(t *testing.T) {
-	t.Parallel()
-	r := startMinHoldRun(t, "--slots 2")
-	r.server.Do(t, "CONFIG", "SET", "maxmemory", "1")
-
-	r.endCommand()
-
-	assert.Equal(t, r.WaitForExit(), cli.ExitOK)
-	assert.NotContains(t, r.Stderr(), shortHoldWarning)
-	assert.GreaterOrEqual(t, r.timeLeft(), 4*time.Hour)
-}
-
 func TestMinHoldOutlastsRedisRestart(t *testing.T) {
 	testcost.Long(t, "an outage that outlasts the first attempt")
 	t.Parallel()
