@@ -141,7 +141,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 			}
 			defer func() { _ = response.Body.Close() }()
 			body, _ := io.ReadAll(response.Body)
-			return strings.Contains(string(body), "worker-") && strings.Contains(string(body), " keys/s flushed")
+			return strings.Contains(string(body), "worker-") && strings.Contains(string(body), "keys flushed")
 		})
 	})
 
