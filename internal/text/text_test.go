@@ -37,7 +37,7 @@ func TestDurationNamesNoSaturatedValue(t *testing.T) {
 		years int
 		want  string
 	}{
-		{name: "next year", years: 1, want: "365d"},
+		{name: "next year", years: 1, want: "365d0h"},
 		{name: "year 9999", years: 7972, want: "over 100y"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
