@@ -49,7 +49,7 @@ func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, 
 	}
 
 	if err != nil {
-		isHarmless := !isAtRisk || replication.IsReplicaLate(err) // then the primary has the hold
+		isHarmless := !isAtRisk || replication.IsReplicaLate(err) // if only a replica is late, the primary has the hold
 		r.warnOfShortHold(err, r.quiet && isHarmless)
 		return nil
 	}
