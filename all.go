@@ -37,6 +37,10 @@ import (
 // Otherwise the locks are acquired in name order, one round trip each, so callers of All can't deadlock each other.
 // After each wait, All tries one request for the remaining locks. Earlier locks stay held while waiting for later ones.
 // If one is lost during the wait, acquisition starts over. On error, all of them are released.
+//
+// A client that has just started also acquires the locks one at a time. That can exceed a short
+// timeout, even if every lock is free by then. The error is then only the context's error, unless the
+// client saw that one of the locks was held, or Redis failed.
 func (c *Client) All(locks ...*Lock) *Lock {
 	all := &Lock{c: c, obtain: obtainAll}
 	for _, l := range locks {

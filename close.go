@@ -26,7 +26,15 @@ import (
 //
 // If Redis is unavailable, Close retries all pending releases until ctx's deadline, or for about 10 s if it has none.
 // That includes the cleanup after a failed acquire. Each lock that remains is logged once, and expires with its TTL.
-// Positions in a wait queue are left to expire.
+//
+// During an outage, a client without a lease may also have something to clean up:
+//
+//   - If it was only in a wait queue, Close returns once its in-flight requests have failed, which takes up to about 3 s
+//     if Redis is unresponsive. The queue position is left to expire.
+//   - If a waiter had just acquired the lock and never received the response, the lock expires within 10 s, regardless
+//     of the TTL.
+//   - If a call had received no response at all, its first request may have acquired the lock for the full TTL. Unless
+//     Redis refused the connection, Close retries the release until that lock would have expired, within its usual limit.
 //
 // If ctx is done first, Close stops renewing and returns the context's error. Work that is still running keeps its lock
 // until it releases the lease or the TTL expires.

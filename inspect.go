@@ -32,6 +32,9 @@ type State struct {
 }
 
 // A Holder describes the holder of a lock, as stored in the lock's value.
+//
+// Owner and Fence don't change while a process hands the lock off between its own calls. Label may come
+// from another call in that process, usually one that has stopped waiting.
 type Holder struct {
 	Owner   string    // random owner token; "" for a foreign holder
 	Fence   Fence     // 0 for a foreign holder

@@ -18,7 +18,10 @@ import (
 //
 // For other events, the hook runs in the background, so it can't delay a renewal or the cancellation of a lease's
 // contexts. Calls of Lose and End are never dropped. Background calls of Renew and Late are dropped while 10,000 are
-// pending. [Client.Close] waits for the background calls.
+// pending. A blocked Lose or End can hold up later background calls of both, and the same applies to Renew and Late.
+//
+// [Client.Close] waits for the background calls as long as they make progress, so a backlog of slow Lose or End calls
+// can keep it past its deadline.
 type Trace struct {
 	// Acquire is called when the acquisition in Try, Acquire or Do finishes, and for each term of
 	// Election.Run. For a multi-lock, this and the other hooks are called per lock.

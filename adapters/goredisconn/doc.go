@@ -38,6 +38,8 @@
 //   - Treat single commands and pipelines alike.
 //   - Not depend on the context, such as on a tenant ID in it. A request that serves several calls has
 //     the context values of only one of them, and some requests have none.
+//   - Implement ProcessPipelineHook on a redis.Client if you use WithReplicas, Config.Replicas or
+//     Config.Sentinel. Their requests bypass ProcessHook, and all hooks of a ClusterClient.
 //
 // # Failover
 //
