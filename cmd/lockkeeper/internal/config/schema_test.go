@@ -82,10 +82,6 @@ func TestSchemasMatchParser(t *testing.T) {
 					assert.Contains(t, got+"\n", want, setting)
 				}
 
-				if setting == "merge" {
-					// This error comes from package flush, which doesn't know the config file's name for the default.
-					got = strings.Replace(got, ": use ", ": use replace, ", 1)
-				}
 				if property.Enum != nil {
 					assertListed(t, got, unknown+`".*[:;] use `, property.Enum)
 				}

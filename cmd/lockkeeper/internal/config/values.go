@@ -187,13 +187,14 @@ func (r *reader) word(e entry) string {
 	return text
 }
 
-// choice reads a value that must be a or b. It returns "" on error.
-func (r *reader) choice(e entry, a, b string) string {
+// choice reads a value that must be one of two or more choices. It returns "" on error.
+func (r *reader) choice(e entry, choices ...string) string {
 	text, ok := r.text(e)
-	if !ok || text == a || text == b {
+	if !ok || slices.Contains(choices, text) {
 		return text
 	}
 
-	r.fail(e.value, "%s: unknown value %q; use %s or %s", e.name, text, a, b)
+	last := len(choices) - 1
+	r.fail(e.value, "%s: unknown value %q; use %s or %s", e.name, text, strings.Join(choices[:last], ", "), choices[last])
 	return ""
 }
