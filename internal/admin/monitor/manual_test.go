@@ -45,6 +45,7 @@ func TestTroubleshootingQuotesCurrentErrors(t *testing.T) {
 		"errors.go",
 		"cmd/lockkeeper/internal/flushfile/database.go",
 		"flush/internal/diagnose/keys.go",
+		"flush/internal/guard/dropped_tables.go",
 		"internal/sql/sqlopen/explain.go",
 	} {
 		source.WriteString(strings.Join(stringsIn(t, parseGoFile(t, repositoryRoot+path)), "\n"))
