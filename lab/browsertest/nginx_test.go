@@ -64,8 +64,12 @@ func TestDashboardWorksUnderNginxSubpath(t *testing.T) {
 	port := startNginx(t, binarytest.Serve(t, env.Server.URL(), "--users", env.Users, "--host", ownSite))
 	followLink := func(text string) {
 		t.Helper()
-		const script = `[...document.querySelectorAll("main a")].some((a) => a.innerText.includes(%q) && !a.click())`
+		const script = `[...document.querySelectorAll("main a")].some((a) => a.textContent.includes(%q) && !a.click())`
 		waitUntil(t, tab, "there is a link to "+text, fmt.Sprintf(script, text))
+
+		// The previous page stays usable while the next one loads, and can have buttons with the same labels.
+		const isCurrent = `document.querySelector("[aria-current=page]").textContent === %q`
+		waitUntil(t, tab, "the browser shows the page of "+text, fmt.Sprintf(isCurrent, text))
 	}
 
 	for path := range nginxSettings {

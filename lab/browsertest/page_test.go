@@ -98,6 +98,14 @@ jobs:
 // waitUntil waits until a JavaScript expression is true on the page.
 func waitUntil(t *testing.T, tab context.Context, what, script string) {
 	t.Helper()
+	hadFailed := t.Failed()
+	defer func() {
+		if t.Failed() && !hadFailed {
+			page, _ := chromedp.Run(tab, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`))
+			t.Logf("the browser shows %s", page)
+		}
+	}()
+
 	redistest.WaitFor(t, what, func() bool {
 		ok, _ := chromedp.Run(tab, chromedp.Evaluate[bool](script)) // it fails while the browser loads a page
 		if !ok {
