@@ -2,8 +2,8 @@
 
 package adapters_test
 
-// This file runs code quoted in docs/guides/library.md, docs/guides/moving.md and docs/operations/redis.md against real
-// servers.
+// This file runs code quoted in README.md, docs/guides/library.md, docs/guides/moving.md and docs/operations/redis.md
+// against real servers.
 
 import (
 	"context"
@@ -22,6 +22,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
+
+func reportUnderLock(ctx context.Context, rdb *redis.Client, buildReport func(context.Context) error) error {
+	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{}) // rdb: your go-redis client
+	if err != nil {
+		return err
+	}
+	defer locks.Close(ctx)
+	return locks.Mutex("report").Do(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error {
+		return buildReport(ctx) // runs in one process at a time
+	})
+}
 
 func runUntilSignal(locks *lockkeeper.Client, work func(context.Context) error) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -64,6 +75,21 @@ func (m *mutex) Unlock(ctx context.Context) error {
 	}
 	defer m.unbind()
 	return m.lease.Release(ctx) // ErrLost: another holder may have run concurrently
+}
+
+func TestReadmeLockExcludesOthersAndIsReleased(t *testing.T) {
+	other, rdb := guideClient(t)
+
+	var errWhileHeld error
+	err := reportUnderLock(t.Context(), rdb, func(ctx context.Context) error {
+		_, errWhileHeld = other.Mutex("report").Try(ctx)
+		return nil
+	})
+
+	require.NoError(t, err)
+	assert.ErrorIs(t, errWhileHeld, lockkeeper.ErrHeld)
+	_, err = other.Mutex("report").Try(t.Context())
+	assert.NoError(t, err, "the lock must be free afterward")
 }
 
 // guideClient returns a client for a new server, because the quoted code uses fixed lock names.

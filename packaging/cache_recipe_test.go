@@ -16,7 +16,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-// cachePage is run by TestCacheRecipe, and not by TestDocuments.
 const cachePage = "docs/guides/flush-cache.md"
 
 func TestCacheRecipe(t *testing.T) {
@@ -49,7 +48,7 @@ func TestCacheRecipe(t *testing.T) {
 }
 
 func (s *cacheSite) checkDoctor() {
-	const doctor = "lockkeeper doctor --strict -f views.yaml && lockkeeper doctor --strict -f cache.yaml"
+	const doctor = "lockkeeper doctor --strict -f outbox.yaml && lockkeeper doctor --strict -f cache.yaml"
 	s.mustRun(doctor)
 	s.flushViews(7)
 	s.mustRun(triggerInvalidation)
@@ -140,8 +139,6 @@ func newCacheSite(t *testing.T, database *sqltest.Server) *cacheSite {
 		cache: redistest.Start(t),
 		db:    storetest.Database{URL: url, BinarySettings: true}.Open(t),
 	}
-	storetest.Exec(t, s.db, "CREATE TABLE articles (id bigint PRIMARY KEY, views bigint NOT NULL)")
-	storetest.Exec(t, s.db, "INSERT INTO articles SELECT generate_series(1, 9), 1000")
 	s.cache.Do(t, "MSET", "article:1", "old", "article:7", "old", "article:8", "old", "article:9", "old")
 
 	dir := t.TempDir()
@@ -151,20 +148,22 @@ func newCacheSite(t *testing.T, database *sqltest.Server) *cacheSite {
 		"PATH=" + dir + ":" + os.Getenv("PATH"),
 		"LOCKKEEPER_REDIS=" + s.redis.URL(),
 		"LOCKKEEPER_DATABASE=" + url,
+		"DB_URL=" + url,
 		"CACHE_URL=" + s.cache.URL(),
 	})
 	t.Cleanup(s.stop)
 
 	for _, b := range blocksOf(t, cachePage) {
-		switch b.language {
-		case "sql":
-			storetest.Exec(t, s.db, b.text)
-		case "yaml":
-			require.NoError(t, os.WriteFile(filepath.Join(dir, b.file), []byte(b.text), 0o600))
-		default:
-			s.runCommands(b.text)
+		if b.heading != "Set up the jobs" {
+			continue // TestDocuments runs the other sections
 		}
+		if b.file != "" {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, b.file), []byte(b.text), 0o600))
+			continue
+		}
+		s.runCommands(b.text)
 	}
+	storetest.Exec(t, s.db, "INSERT INTO articles VALUES (1, 1000), (8, 1000), (9, 1000)")
 	return s
 }
 
@@ -186,8 +185,8 @@ func (s *cacheSite) runCommands(text string) {
 // flushViews counts three views of an article, and waits until they are committed.
 func (s *cacheSite) flushViews(id int) {
 	s.t.Helper()
-	s.redis.Do(s.t, "INCRBY", fmt.Sprint("views:", id), "3")
-	s.mustRun("lockkeeper flush drain -f views.yaml")
+	s.redis.Do(s.t, "INCRBY", fmt.Sprint("new-views:", id), "3")
+	s.mustRun("lockkeeper flush drain -f outbox.yaml")
 }
 
 // blockRunAtDel returns once a run has read article 7 from the outbox. CLIENT UNPAUSE lets it continue.

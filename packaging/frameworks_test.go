@@ -111,7 +111,7 @@ func TestFrameworks(t *testing.T) {
 		s := newSite(t, database, "spring", "java")
 		storetest.Exec(t, s.db, "CREATE TABLE article (id bigint PRIMARY KEY, views bigint)")
 		storetest.Exec(t, s.db, "INSERT INTO article VALUES (7, 1000)")
-		require.NoError(t, s.redis.Incr(t.Context(), "views:7").Err())
+		require.NoError(t, s.redis.Incr(t.Context(), "article-views:7").Err())
 
 		s.startAndDrain()
 

@@ -87,7 +87,9 @@ func newMachine(t *testing.T) *machine {
 		database = sqltest.Start(t, sqltest.Postgres)
 
 		root := filepath.Join(u.dir, "root")
-		pairs := []string{"db.example.com:5432", database.Addr(), "-h db.example.com", "-h 127.0.0.1"}
+		pairs := []string{
+			"db.example.com:5432", database.Addr(), "localhost:5432", database.Addr(), "-h db.example.com", "-h 127.0.0.1",
+		}
 		for _, address := range []string{"redis.example.com:6379", "localhost:6379", "db:6379"} {
 			pairs = append(pairs, address, m.redis.Addr())
 		}
@@ -102,7 +104,7 @@ func newMachine(t *testing.T) *machine {
 	}
 	m.database = database
 
-	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
+	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`)                   // root needs no sudo, and may not have it
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
 		require.NoError(t, os.MkdirAll(m.localize.Replace(folder), 0o755))
 	}

@@ -56,6 +56,7 @@ var recipeWrites = map[string]string{
 	":1:views:{id}":   "INCR :1:views:#",
 	"blog:views:{id}": "INCR blog:views:#",
 
+	"article-views:{id}":                        "INCR article-views:#",
 	"laravel_database_laravel_cache:views:{id}": "INCR laravel_database_laravel_cache:views:#",
 }
 
@@ -152,10 +153,10 @@ func completeFlushRecipe(recipe string) string {
 func followScheduleRecipe(t *testing.T, flag, recipe string) {
 	t.Parallel()
 	env := []string{"LOCKKEEPER_REDIS=" + redistest.Start(t).URL()}
-	assertNoJobWarnings(t, "on a host without its scripts", env, flag, clitest.WriteFile(t, "recipe", recipe))
+	withScripts := strings.ReplaceAll(recipe, "run: [echo, ", "run: [./job.sh, ")
+	assertNoJobWarnings(t, "on a host without its scripts", env, flag, clitest.WriteFile(t, "recipe", withScripts))
 
-	runnable := strings.ReplaceAll(recipe, "run: [./", "run: [echo, ./")
-	runnable = oneOffYear.ReplaceAllString(runnable, "at: 2099")
+	runnable := oneOffYear.ReplaceAllString(recipe, "at: 2099")
 	file := clitest.WriteFile(t, "recipe", runnable)
 	startScheduler(t, env, flag, file)
 	assertNoJobWarnings(t, "while running", env, flag, file)
