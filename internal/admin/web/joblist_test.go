@@ -72,6 +72,8 @@ func TestScheduledJobsAreFilteredAndPaged(t *testing.T) {
 			rows: 3, first: []string{"old/j000", "app/j500", "app/j999"}},
 		{name: "a refresh appends problems to a full page", query: "rows=" + keysOf(firstFifty...), rows: 53, next: "?page=2",
 			first: slices.Concat(firstFifty, []string{"app/j999", "old/j000", "app/j500"})},
+		{name: "appended rows keep their place", query: "rows=" + keysOf(firstFifty...) + "." + keysOf("app/j500", "app/j700"), rows: 54, next: "?page=2",
+			first: slices.Concat(firstFifty, []string{"app/j500", "app/j700", "app/j999", "old/j000"})},
 		{name: "invalid rows", query: "q=j99&rows=.x." + keysOf("app/j991", "app/j991"), rows: 10, first: []string{"app/j990", "app/j991", "app/j992"}},
 		{name: "no match", query: "q=other&page=2"},
 	} {

@@ -12,6 +12,9 @@ import (
 // rowsParameter lists the keys of the rows that the browser shows, separated by dots.
 const rowsParameter = "rows"
 
+// maxKeptRows leaves room for the rows that earlier refreshes have appended to a full page.
+const maxKeptRows = 2 * jobsPerPage
+
 // Key identifies the row in rowsParameter. It is a hash, because a hundred job names might not fit in a URL.
 func (r *row) Key() string {
 	hash := fnv.New64a()
@@ -36,7 +39,7 @@ func keepOrder[T tableRow](shown []string, all, page []T) []T {
 	var rows []T
 	for _, key := range shown {
 		r, exists := byKey[key]
-		if exists && len(rows) < len(page) {
+		if exists && len(rows) < maxKeptRows {
 			rows = append(rows, r)
 			delete(byKey, key)
 		}
