@@ -28,7 +28,7 @@ func TestDoctorExplainsAnotherDatabaseWithoutWritingToIt(t *testing.T) {
 
 		report := diagnoseWithEnv(t, use(other), cli.ExitFailed, args...)
 
-		assertFinding(t, report, "database", doctor.Serious, "Only if "+env.Database+" was just a trial")
+		assertFinding(t, report, "database", doctor.Serious, "Command 3: Only if "+env.Database+" was just a trial")
 		commands := report.Findings[0].Commands
 		assert.Contains(t, commands[len(commands)-1], "flush forget")
 		assertFinding(t, report, "commits", doctor.Note, "backups need a busy timeout")
