@@ -132,7 +132,7 @@ func relay(ctx context.Context, locks *lockkeeper.Client, relayOutbox work) erro
 }
 
 func runNightly(ctx context.Context, locks *lockkeeper.Client, sendReport func(context.Context, time.Time) error) error {
-	nightly, err := schedule.New(locks, schedule.Config{Name: "nightly", Logger: slog.Default()}, schedule.Job{
+	billing, err := schedule.New(locks, schedule.Config{Name: "billing", Logger: slog.Default()}, schedule.Job{
 		Name: "report",
 		When: schedule.Cron("30 2 * * *", time.UTC),
 		Run:  func(ctx context.Context, tick schedule.Tick) error { return sendReport(ctx, tick.Scheduled) },
@@ -140,7 +140,7 @@ func runNightly(ctx context.Context, locks *lockkeeper.Client, sendReport func(c
 	if err != nil {
 		return err
 	}
-	return nightly.Run(ctx)
+	return billing.Run(ctx)
 }
 
 func TestCleanUpStopsWhenTheLockIsLost(t *testing.T) {

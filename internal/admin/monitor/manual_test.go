@@ -43,6 +43,8 @@ func TestTroubleshootingQuotesCurrentErrors(t *testing.T) {
 	var source strings.Builder
 	for _, path := range []string{
 		"errors.go",
+		"cmd/lockkeeper/internal/config/values.go",
+		"cmd/lockkeeper/internal/config/yaml.go",
 		"cmd/lockkeeper/internal/flushfile/database.go",
 		"flush/internal/diagnose/keys.go",
 		"flush/internal/guard/dropped_tables.go",
