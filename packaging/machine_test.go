@@ -104,7 +104,7 @@ func newMachine(t *testing.T) *machine {
 	}
 	m.database = database
 
-	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`)                   // root needs no sudo, and may not have it
+	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
 		require.NoError(t, os.MkdirAll(m.localize.Replace(folder), 0o755))
 	}
