@@ -9,7 +9,10 @@ import (
 )
 
 // The only exception is a leader's tick that the next one replaces. No finished tick runs again.
-func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) { testEvents(t, Semaphore{}) }
+func TestStartedTickEndsInOneSuccessOrOneAlert(t *testing.T) {
+	testcost.Long(t, "every event during a run")
+	testEvents(t, Semaphore{})
+}
 
 func TestFreeSemaphoreChangesNoOutcome(t *testing.T) {
 	testcost.Bulk(t)

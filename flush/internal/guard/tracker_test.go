@@ -139,6 +139,7 @@ func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 }
 
 func TestTableRecreatedLateInRestoreIsRewritten(t *testing.T) {
+	testcost.Long(t, "the slow restore")
 	t.Parallel()
 	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {
 		env.RunPass()

@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // A changeCapture is a way for a worker to detect changes.
@@ -109,6 +110,7 @@ func keepCounting(env *clitest.FlushEnv, increment incrementFunc) (counted *atom
 
 // A command covers the changes made before it started. Later ones neither delay it nor fail it.
 func TestCommandsFinishUnderConcurrentWrites(t *testing.T) {
+	testcost.Long(t, "the commands under constant writes")
 	t.Parallel()
 	for name, tt := range changeCaptures() {
 		t.Run(name, func(t *testing.T) {

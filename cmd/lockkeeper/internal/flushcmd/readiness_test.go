@@ -9,11 +9,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // A rollout continues only if the new pod is ready:
 // https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
 func TestOnlyAWorkerThatCouldTakeOverIsReady(t *testing.T) {
+	testcost.Long(t, "the waits for readiness")
 	t.Parallel()
 	env := newEmptiedEnv(t, "")
 	startActiveWorker(env).WaitForLog(haltLog)

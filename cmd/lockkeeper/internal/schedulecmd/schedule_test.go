@@ -507,6 +507,7 @@ func TestLsReportsTimeZoneMismatchBeforeJobRuns(t *testing.T) {
 
 // This happens after Ctrl-S on the scheduler's terminal, for example.
 func TestBlockedOutputDelaysNeitherJobsNorShutdown(t *testing.T) {
+	testcost.Long(t, "the shutdown with blocked output")
 	t.Parallel()
 	f := newFleet(t, `  - {name: loud, every: 500ms, shell: "seq 1 30000; seq 1 30000 >&2; echo loud >> OUT"}
   - {name: led, every: 500ms, leader: true, shell: "echo led >> OUT; echo message"}
