@@ -1,35 +1,46 @@
-package batch
+package batch_test
 
 import (
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
+
+// causeAfter returns the cause that a method gives a consumed entry.
+func causeAfter(await func(*batch.Change)) *ledger.Cause {
+	change := &batch.Change{Taken: &batch.Taken{}}
+	await(change)
+	return change.Taken.Cause
+}
 
 func TestIsReasonWaitsRecognizesReleasedWording(t *testing.T) {
 	for reason, want := range map[string]bool{
 		"its mapping is paused; the worker writes it when the mapping goes on":    true, // release 0.6
 		"its mapping is paused; the worker writes it when the mapping is resumed": true, // release 0.7
-		lockedRowCause.Reason: false,
+		causeAfter((*batch.Change).AwaitRow).Reason:                               false,
 	} {
-		assert.Equal(t, IsReasonWaits(reason), want, reason)
+		assert.Equal(t, batch.IsReasonWaits(reason), want, reason)
 	}
 }
 
 func TestPauseKeepsTheOutcomeOfParkedAndDroppedEntries(t *testing.T) {
 	cases := map[string]struct {
-		taken Taken
-		want  Outcome
+		taken batch.Taken
+		want  batch.Outcome
 	}{
-		"valid entry":    {want: Waiting},
-		"in doubt":       {taken: Taken{Cause: &ledger.Cause{Reason: ledger.ReasonRestored}}, want: Parked},
-		"requested drop": {taken: Taken{Retry: &Retry{IsDrop: true}}, want: Dropped},
+		"valid entry":    {want: batch.Waiting},
+		"in doubt":       {taken: batch.Taken{Cause: &ledger.Cause{Reason: ledger.ReasonRestored}}, want: batch.Parked},
+		"requested drop": {taken: batch.Taken{Retry: &batch.Retry{IsDrop: true}}, want: batch.Dropped},
 	}
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
-			change := Change{Route: &route.Route{Name: "views"}, Taken: &tc.taken}
+			change := batch.Change{Route: &route.Route{Name: "views"}, Taken: &tc.taken}
 
 			change.AwaitMapping()
 
@@ -40,24 +51,29 @@ func TestPauseKeepsTheOutcomeOfParkedAndDroppedEntries(t *testing.T) {
 
 // Merged increments can only be retried or dropped together.
 func TestCauseDecidesWhetherParkedIncrementsMerge(t *testing.T) {
+	counters := &route.Route{
+		Take:   true,
+		Mapper: &rows.Mapper{},
+		Table:  &dialect.Table{Columns: []dialect.Column{{Merge: value.Add}}},
+	}
 	cases := map[string]struct {
 		cause  *ledger.Cause
-		result Outcome
+		result batch.Outcome
 		want   bool
 	}{
-		"locked row":               {result: Waiting, want: true},
+		"locked row":               {result: batch.Waiting, want: true},
 		"rejected by the database": {cause: &ledger.Cause{Code: "23514"}, want: true},
-		"written":                  {result: Written},
-		"row may be inserted":      {result: AwaitsInsert},
-		"missing parent":           {cause: &missingParentCause},
+		"written":                  {result: batch.Written},
+		"row may be inserted":      {result: batch.AwaitsInsert},
+		"missing parent":           {cause: causeAfter((*batch.Change).AwaitParent)},
 		"in doubt":                 {cause: &ledger.Cause{Reason: ledger.ReasonRestored}},
-		"probably written":         {cause: &ledger.Cause{Reason: ledger.ReasonRestored, Code: CodeProbablyWritten}},
+		"probably written":         {cause: &ledger.Cause{Reason: ledger.ReasonRestored, Code: batch.CodeProbablyWritten}},
 	}
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
-			change := Change{Taken: &Taken{Cause: tc.cause}, TableResult: tc.result}
+			change := batch.Change{Route: counters, Taken: &batch.Taken{Cause: tc.cause}, TableResult: tc.result}
 
-			assert.Equal(t, change.hasMergeableCause(), tc.want)
+			assert.Equal(t, change.MayMerge(), tc.want)
 		})
 	}
 }
