@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,44 @@ func TestTimeUntilNextRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			assert.Contains(t, renderTemplate(t, "next", []any{s, tt.job}), ">"+tt.want+"</span>")
+		})
+	}
+}
+
+func TestActivityDoesNotRepeatTheStatus(t *testing.T) {
+	now := time.Date(2027, 3, 1, 9, 0, 0, 0, time.UTC)
+	holder := &schedule.Holder{Who: "web-1", Fence: 1}
+	running := &schedule.Run{Started: now.Add(-time.Minute), Scheduled: now}
+	failed := &schedule.Run{Outcome: schedule.Failed, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
+
+	for _, tt := range []struct {
+		name string
+		job  schedule.JobStatus
+		want string // the cell's lines, separated by bars
+	}{
+		{name: "running", job: schedule.JobStatus{Holder: holder, Running: running}, want: "running for 1m|on web-1"},
+		{name: "waiting", job: schedule.JobStatus{Waiting: true, Semaphore: "a/b"}, want: "waiting|for a slot of a/b"},
+		{
+			name: "retrying",
+			job:  schedule.JobStatus{Holder: holder, Latest: failed, Retry: now.Add(time.Minute)},
+			want: "retrying in 1m|failed; no successful run yet|on web-1",
+		},
+		{
+			name: "failing and running",
+			job:  schedule.JobStatus{Holder: holder, Latest: failed, Running: running},
+			want: "failing|failed; no successful run yet|running for 1m on web-1",
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			tt.job.Name = "report"
+			read := schedule.Status{Time: now, Jobs: []schedule.JobStatus{tt.job}, Members: []schedule.Member{{Label: "web-1"}}}
+			s := monitor.NewSchedule(monitor.ScheduleOnRedis("nightly"), read)
+			status := new(monitor.Collector).JobStatus(monitor.ScheduledJob{Schedule: s, Job: &s.Jobs[0]}, nil)
+
+			cell := renderTemplate(t, "status", status) + renderTemplate(t, "activity", []any{&page{}, s, tt.job, status})
+
+			cell = strings.ReplaceAll(cell, "<small>", "|")
+			assert.Equal(t, regexp.MustCompile(`<[^>]*>`).ReplaceAllString(cell, ""), tt.want)
 		})
 	}
 }

@@ -12,12 +12,12 @@ func TestObservedAgeOfFlushJob(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		states []string // one per minute
-		want   Age
+		want   string
 	}{
-		{name: "since the first overview", states: []string{StateOK, StateOK}, want: Age{time.Minute, true}},
-		{name: "since a change", states: []string{StateOK, StateDatabase, StateDatabase}, want: Age{time.Minute, false}},
-		{name: "a routine delay is no change", states: []string{StateOK, StateScanning, StateOK}, want: Age{2 * time.Minute, true}},
-		{name: "an outage hides changes", states: []string{StateOK, outage, StateOK, StateOK}, want: Age{time.Minute, true}},
+		{name: "since the first overview", states: []string{StateOK, StateOK}, want: "for 1m+"},
+		{name: "since a change", states: []string{StateOK, StateDatabase, StateDatabase}, want: "for 1m"},
+		{name: "a routine delay is no change", states: []string{StateOK, StateScanning, StateOK}, want: "for 2m+"},
+		{name: "an outage hides changes", states: []string{StateOK, outage, StateOK, StateOK}, want: "for 1m+"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &Collector{record: record{tracks: make(map[string][]Sample)}}
@@ -28,7 +28,7 @@ func TestObservedAgeOfFlushJob(t *testing.T) {
 				c.record.update(&Overview{At: at, Redis: Redis{Answers: state != outage}, Flushes: []*Flush{f}})
 			}
 
-			assert.Equal(t, c.FlushCondition(f).Age, tt.want)
+			assert.Equal(t, c.FlushStatus(f).Since, tt.want)
 		})
 	}
 }

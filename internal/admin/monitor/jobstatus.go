@@ -1,0 +1,139 @@
+package monitor
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// JobStatus returns the status of a scheduled job, given its recent runs, newest first.
+func (c *Collector) JobStatus(j ScheduledJob, runs []schedule.Run) Status {
+	state := j.Schedule.mainState(j.Job.Name)
+	age := cmp.Or(state.age, c.record.ageOf(j.subject(), state.Name))
+	switch state.Name {
+	case StateOK:
+		return j.healthyStatus(j.healthyAge(age, runs), runs)
+	case StateFailed: // only the history shows when the failures began
+		age = j.streak(runs)
+	case StateNoProcess: // the state belongs to the schedule, but each job has its own age
+		age = Age{Duration: j.Schedule.Since(j.Job.Seen)}
+	}
+
+	s := state.status(age)
+	if state.traits().citesSuccess {
+		s.addDetail(j.lastSuccess(runs))
+	}
+
+	if p := j.Job.Paused; p != nil && state.Name != StateJobPaused {
+		s.addDetail("paused " + pauseDetail(p.By, p.Reason))
+	}
+
+	return s
+}
+
+// mainState returns the state that fails a job's check or, if there is none, the job's own first state.
+func (s *Schedule) mainState(job string) State {
+	i := slices.IndexFunc(s.States, func(state State) bool { return state.Fails && state.concerns(job) })
+	if i < 0 {
+		i = slices.IndexFunc(s.States, func(state State) bool { return state.Job == job })
+	}
+
+	if i < 0 {
+		return State{Name: StateOK}
+	}
+
+	return s.States[i]
+}
+
+// healthyStatus returns the status of a job that no state applies to.
+func (j ScheduledJob) healthyStatus(age Age, runs []schedule.Run) Status {
+	job := j.Job
+	hasSucceeded := job.Latest != nil && job.Latest.Outcome == schedule.OK
+	before := ""
+	if hasSucceeded {
+		before = strings.TrimSpace("OK " + age.phrase())
+	}
+
+	switch {
+	case job.Waiting:
+		return Status{Mark: MarkRun, Word: "waiting", Detail: before}
+	case job.Running != nil:
+		return Status{Mark: MarkRun, Word: "running", Since: j.Schedule.runningFor(job), Detail: before}
+	case !job.Retry.IsZero():
+		detail := lastFailure(job) + "; " + j.lastSuccess(runs)
+		return Status{Mark: MarkNote, Word: "retrying", Since: text.Countdown(job.Retry, j.Schedule.At), Detail: detail}
+	case hasSucceeded:
+		return Status{Mark: MarkGood, Word: "OK", Since: age.phrase()}
+	case job.Latest != nil: // the next leader is about to replace the run
+		return Status{Mark: MarkRun, Word: "restarting", Detail: j.lastSuccess(runs)}
+	case job.Done:
+		return Status{Word: "done", Detail: "Redis has no record of its result"}
+	}
+
+	return Status{Word: "no runs yet"}
+}
+
+// healthyAge returns how long the job's runs have succeeded, unless it was seen in another state since, such as late.
+func (j ScheduledJob) healthyAge(seen Age, runs []schedule.Run) Age {
+	streak := j.streak(runs)
+	hasRecovered := seen.Duration > 0 && !seen.IsMinimum
+	if hasRecovered && seen.Duration < streak.Duration {
+		return seen
+	}
+
+	return streak
+}
+
+// streak returns how long the job's runs have all succeeded, or all failed.
+func (j ScheduledJob) streak(runs []schedule.Run) Age {
+	if len(runs) == 0 {
+		return Age{}
+	}
+
+	isOK := runs[0].Outcome == schedule.OK
+	length := slices.IndexFunc(runs, func(r schedule.Run) bool { return (r.Outcome == schedule.OK) != isOK })
+	isMinimum := length < 0 // Redis may have dropped older runs
+	if isMinimum {
+		length = len(runs)
+	}
+
+	first := &runs[length-1]
+	return Age{j.Schedule.Since(first.Started.Add(KnownDuration(first))), isMinimum}
+}
+
+func (j ScheduledJob) lastSuccess(runs []schedule.Run) string {
+	switch {
+	case j.Job.Succeeded != nil:
+		return "last success " + j.Schedule.ago(j.Job.Succeeded.Ended)
+	case len(runs) >= MaxRecentRuns:
+		return "no recent success"
+	}
+
+	return "no successful run yet"
+}
+
+func lastFailure(j *schedule.JobStatus) string {
+	run := j.LastRun()
+	if !run.IsEndKnown() {
+		return "its scheduler died or lost the lock"
+	}
+
+	why, _, _ := strings.Cut(StripColors(run.Error), "\n")
+	return cmp.Or(text.Line(why), string(run.Outcome))
+}
+
+func (s *Schedule) runningFor(j *schedule.JobStatus) string {
+	return "for " + text.Span(s.Since(j.Running.Started))
+}
+
+func (s *Schedule) ago(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+
+	return text.Span(s.Since(t)) + " ago"
+}
