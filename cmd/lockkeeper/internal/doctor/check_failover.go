@@ -30,8 +30,13 @@ func (t *Target) tryWait(ctx context.Context, f *Facts) error {
 func checkFailover(f *Facts) []Finding {
 	findings := slices.Concat(f.missingFailoverPermissions(), f.missingFailoverFlags())
 	if len(f.Unseen) > 0 {
-		findings = append(findings, problem(Note, "Redis hides some INFO fields from scripts", "a worker can't detect "+strings.Join(f.Unseen, "; nor "),
-			"verify the tables after a Redis failover or restart", f.FlushOrigin.Command("verify"))...)
+		findings = append(findings, Finding{
+			Level:    Note,
+			What:     "Redis hides some INFO fields from scripts",
+			Why:      "a worker can't detect " + strings.Join(f.Unseen, "; nor "),
+			Fix:      "verify the tables after a Redis failover or restart",
+			Commands: []string{f.FlushOrigin.Command("verify")},
+		})
 	}
 
 	return findings
@@ -43,14 +48,33 @@ func (f *Facts) missingFailoverPermissions() (findings []Finding) {
 	switch {
 	case f.Topology != cli.Sentinel:
 	case f.LacksWait || slices.Contains(f.Permissions.Missing, "+info"):
-		findings = warning(codeNoWait, "user "+f.User+" lacks permission to wait for replicas", why, "grant access on every server", grant)
+		findings = []Finding{{
+			Level:    Warning,
+			Code:     codeNoWait,
+			What:     "user " + f.User + " lacks permission to wait for replicas",
+			Why:      why,
+			Fix:      "grant access on every server",
+			Commands: []string{grant},
+		}}
 	case f.Trials.Lock.Warning != nil:
-		findings = warning(codeNoWait, "a lock "+oneLine(f.Trials.Lock.Warning), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
+		findings = []Finding{{
+			Level: Warning,
+			Code:  codeNoWait,
+			What:  "a lock " + oneLine(f.Trials.Lock.Warning),
+			Why:   why,
+			Fix:   "use servers that allow WAIT and let scripts read the replica list from INFO",
+		}}
 	}
 
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {
-		findings = append(findings, warning(codeSentinelACL, "the Sentinel user lacks permission to list replicas", why,
-			"grant access on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
+		findings = append(findings, Finding{
+			Level:    Warning,
+			Code:     codeSentinelACL,
+			What:     "the Sentinel user lacks permission to list replicas",
+			Why:      why,
+			Fix:      "grant access on every Sentinel",
+			Commands: []string{f.grantAtSentinels("+sentinel|master +sentinel|replicas")},
+		})
 	}
 
 	return findings
@@ -62,13 +86,20 @@ func (f *Facts) grantAtSentinels(missing string) string {
 }
 
 func (f *Facts) missingFailoverFlags() []Finding {
-	if pause := f.Locks.FailoverPause; pause > 0 && pause < f.TTL && (f.TTLGiven || f.HasFile) { // a default TTL is lowered to fit the pause
-		return problem(Serious, fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, pause, f.TTL),
-			"processes refuse to start with this value, because a lock that the server lost can stay in use for a full TTL",
-			fmt.Sprintf("give all clients --%s %s or more, or lower the TTL", cli.FailoverPauseFlag, f.TTL+f.splitBrainWindow()))
+	configured := f.Locks.FailoverPause
+	hasExplicitTTL := f.TTLGiven || f.HasFile // a default TTL is lowered to fit the pause
+	if configured > 0 && configured < f.TTL && hasExplicitTTL {
+		return []Finding{{
+			Level: Serious,
+			What:  fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, configured, f.TTL),
+			Why: "processes refuse to start with this value, " +
+				"because a lock that the server lost can stay in use for a full TTL",
+			Fix: fmt.Sprintf("give all clients --%s %s or more, or lower the TTL",
+				cli.FailoverPauseFlag, f.TTL+f.splitBrainWindow()),
+		}}
 	}
 
-	if f.Locks.FailoverPause > 0 {
+	if configured > 0 {
 		if findings := f.checkConfiguredPause(); findings != nil {
 			return findings
 		}
@@ -84,12 +115,17 @@ func (f *Facts) missingFailoverFlags() []Finding {
 		longest = max(longest, cli.DefaultRunTTL)
 	}
 
-	pause := longest + f.splitBrainWindow()
-	if f.Locks.FailoverPause >= pause && f.Trials.Pause.succeeded() {
-		return pass("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
+	needed := longest + f.splitBrainWindow()
+	if configured >= needed && f.Trials.Pause.succeeded() {
+		return pass("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, configured, longest)
 	}
 
-	return problem(Note, what, "a second process can then acquire a lock while the first is still working", f.adviseFlags(longest, pause))
+	return []Finding{{
+		Level: Note,
+		What:  what,
+		Why:   "a second process can then acquire a lock while the first is still working",
+		Fix:   f.adviseFlags(longest, needed),
+	}}
 }
 
 // checkConfiguredPause reports a configured failover pause that doesn't work.
@@ -97,12 +133,27 @@ func (f *Facts) checkConfiguredPause() []Finding {
 	const flag = "--" + cli.FailoverPauseFlag
 	switch t := f.Trials.Pause; {
 	case t.isRejected() && script.Denied(script.ErrorText(t.Err)):
-		return problem(Serious, "user "+f.User+" lacks permission to detect a failover", "with "+flag+", locks can't be acquired",
-			"grant access on every server", acl.Grant(f.User, []string{"+info"}))
+		return []Finding{{
+			Level:    Serious,
+			What:     "user " + f.User + " lacks permission to detect a failover",
+			Why:      "with " + flag + ", locks can't be acquired",
+			Fix:      "grant access on every server",
+			Commands: []string{acl.Grant(f.User, []string{"+info"})},
+		}}
 	case t.isRejected():
-		return problem(Serious, "the failover pause does not work on this server: "+script.ErrorText(t.Err), "with "+flag+", locks can't be acquired", "remove the flag and "+checkTheFence)
+		return []Finding{{
+			Level: Serious,
+			What:  "the failover pause does not work on this server: " + script.ErrorText(t.Err),
+			Why:   "with " + flag + ", locks can't be acquired",
+			Fix:   "remove the flag and " + checkTheFence,
+		}}
 	case errors.Is(t.Warning, replication.ErrNoIdentity):
-		return problem(Serious, flag+" can't detect a failover: "+t.Warning.Error(), "two processes can hold the same lock despite the flag", checkTheFence)
+		return []Finding{{
+			Level: Serious,
+			What:  flag + " can't detect a failover: " + t.Warning.Error(),
+			Why:   "two processes can hold the same lock despite the flag",
+			Fix:   checkTheFence,
+		}}
 	}
 
 	return nil
@@ -137,14 +188,16 @@ func (f *Facts) adviseFlags(longestTTL, pause time.Duration) string {
 	case !t.succeeded():
 		fix = "the failover pause could not be tested on this server; " + checkTheFence
 	default:
-		fix = fmt.Sprintf("if your longest TTL is at most %s (see --ttl), give all clients --%s %s, which blocks new locks for that long after such an event", longestTTL, cli.FailoverPauseFlag, pause)
+		fix = fmt.Sprintf("if your longest TTL is at most %s (see --ttl), give all clients --%s %s, "+
+			"which blocks new locks for that long after such an event", longestTTL, cli.FailoverPauseFlag, pause)
 		if f.Topology == cli.Sentinel {
 			fix += " and after each planned failover"
 		}
 	}
 
 	if f.Trials.Replica.succeeded() {
-		fix += fmt.Sprintf("; --%s 1 makes it rare to lose a lock or a tick's claim, but stops all work while no replica is available", cli.ReplicasFlag)
+		fix += fmt.Sprintf("; --%s 1 makes it rare to lose a lock or a tick's claim, "+
+			"but stops all work while no replica is available", cli.ReplicasFlag)
 	}
 
 	return fix
@@ -153,21 +206,21 @@ func (f *Facts) adviseFlags(longestTTL, pause time.Duration) string {
 // splitBrainWindow returns how long a partitioned primary can keep renewing locks. It assumes the Redis defaults for
 // settings that the server hides.
 func (f *Facts) splitBrainWindow() time.Duration {
-	if f.Info.listsReplicas() && len(f.Replicas) == 0 {
+	if f.hasNoReplica() {
 		return 0
 	}
 
 	if f.Topology == cli.Cluster {
-		if ms, known := f.setting("cluster-node-timeout"); known {
-			return time.Duration(ms) * time.Millisecond
+		if timeout, isKnown := f.clusterNodeTimeout(); isKnown {
+			return timeout
 		}
 
 		return 15 * time.Second
 	}
 
-	lag, known := f.setting("min-replicas-max-lag")
-	if !known {
-		lag = 10
+	lag, isKnown := f.setting("min-replicas-max-lag")
+	if !isKnown {
+		lag = maxReplicaLag
 	}
 
 	return time.Duration(lag+2) * time.Second // Redis checks the lag once a second, in whole seconds

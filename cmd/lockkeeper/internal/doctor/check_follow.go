@@ -62,23 +62,59 @@ func checkFollow(f *Facts) []Finding {
 	case w.Sources == nil:
 		return nil
 	case w.Err == nil && w.State.Unheard != "":
-		return warning(codeFieldExpiry, "change capture would use "+w.State.Method+", which are not reporting expired hash fields",
-			"when a field expires, its column keeps the old value until the next scan", "add x to notify-keyspace-events", f.enableNotifications()...)
+		return []Finding{{
+			Level:    Warning,
+			Code:     codeFieldExpiry,
+			What:     "change capture would use " + w.State.Method + ", which are not reporting expired hash fields",
+			Why:      "when a field expires, its column keeps the old value until the next scan",
+			Fix:      "add x to notify-keyspace-events",
+			Commands: f.enableNotifications(),
+		}}
 	case w.Err == nil:
-		return []Finding{{Level: OK, What: "change capture would use " + w.State.Method, brief: "via " + w.State.Method}}
+		return []Finding{{
+			Level: OK,
+			What:  "change capture would use " + w.State.Method,
+			brief: "via " + w.State.Method,
+		}}
 	case errors.Is(w.Err, context.DeadlineExceeded):
-		return problem(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check the job's status", f.FlushOrigin.Command("status"))
+		return []Finding{{
+			Level:    Note,
+			What:     "could not finish testing change capture: " + oneLine(w.Err),
+			Why:      "if Redis reports no changes, " + why,
+			Fix:      "check the job's status",
+			Commands: []string{f.FlushOrigin.Command("status")},
+		}}
 	}
 
 	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {
 	case script.Denied(w.Err.Error()):
-		return warning(codeFollow, what, why, "grant the permissions for keyspace notifications or client tracking on every server", acl.Grant(f.User, f.forServer(w.Required).Permissions()))
+		return []Finding{{
+			Level:    Warning,
+			Code:     codeFollow,
+			What:     what,
+			Why:      why,
+			Fix:      "grant the permissions for keyspace notifications or client tracking on every server",
+			Commands: []string{acl.Grant(f.User, f.forServer(w.Required).Permissions())},
+		}}
 	case errors.Is(w.Err, flushstate.ErrNotificationsOff):
-		return warning(codeFollow, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
+		return []Finding{{
+			Level:    Warning,
+			Code:     codeFollow,
+			What:     what,
+			Why:      why,
+			Fix:      "enable keyspace notifications, if the server supports them",
+			Commands: f.enableNotifications(),
+		}}
 	}
 
-	return warning(codeFollow, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
+	return []Finding{{
+		Level: Warning,
+		Code:  codeFollow,
+		What:  what,
+		Why:   why,
+		Fix:   "remove follow from the mapping, and choose a scan interval that keeps the load low",
+	}}
 }
 
 // enableNotifications returns the command that adds the missing notification classes, if the current ones are known.

@@ -170,10 +170,15 @@ func (f *Facts) lacksWaitForReplicas() bool { return f.LacksWait && f.Locks.Repl
 // checkLock reports the trial with the user's settings.
 func checkLock(f *Facts) []Finding {
 	t := f.Trials.Lock
+	wasDenied := script.Denied(script.ErrorText(t.Err)) && len(f.Permissions.Missing) > 0
 	switch {
-	case !f.canDelete(), script.Denied(script.ErrorText(t.Err)) && len(f.Permissions.Missing) > 0 && !f.lacksWaitForReplicas():
-		return problem(Note, "could not test locking or the failover pause, because user "+f.User+" lacks permissions",
-			"the remaining checks are read-only and can miss a command that the server rejects", "run doctor as the Redis user that acquires your locks")
+	case !f.canDelete(), wasDenied && !f.lacksWaitForReplicas():
+		return []Finding{{
+			Level: Note,
+			What:  "could not test locking or the failover pause, because user " + f.User + " lacks permissions",
+			Why:   "the remaining checks are read-only and can miss a command that the server rejects",
+			Fix:   "run doctor as the Redis user that acquires your locks",
+		}}
 	case !t.Ran:
 		return nil
 	case t.Err == nil:
@@ -184,14 +189,42 @@ func checkLock(f *Facts) []Finding {
 	const why = "your locks, schedules and flush jobs would fail in the same way"
 	switch {
 	case errors.As(t.Err, new(*replication.TooFewError)):
-		return problem(Serious, what, "with this value of --"+cli.ReplicasFlag+", locks can't be acquired", "bring the replicas back online, or lower the value")
+		return []Finding{{
+			Level: Serious,
+			What:  what,
+			Why:   "with this value of --" + cli.ReplicasFlag + ", locks can't be acquired",
+			Fix:   "bring the replicas back online, or lower the value",
+		}}
 	case f.lacksWaitForReplicas():
-		return problem(Serious, what, "with --"+cli.ReplicasFlag+", locks can't be acquired", "allow WAIT on every server, or remove the flag", acl.Grant(f.User, []string{"+wait"}))
+		return []Finding{{
+			Level:    Serious,
+			What:     what,
+			Why:      "with --" + cli.ReplicasFlag + ", locks can't be acquired",
+			Fix:      "allow WAIT on every server, or remove the flag",
+			Commands: []string{acl.Grant(f.User, []string{"+wait"})},
+		}}
 	case t.isRejected() && f.Locks.Replicas > 0 && script.LacksCommand(script.ErrorText(t.Err)):
-		return problem(Serious, what, why, "if the missing command is WAIT, remove the --"+cli.ReplicasFlag+" flag")
+		return []Finding{{
+			Level: Serious,
+			What:  what,
+			Why:   why,
+			Fix:   "if the missing command is WAIT, remove the --" + cli.ReplicasFlag + " flag",
+		}}
 	case t.isRejected():
-		return problem(Serious, what, why, "resolve the error that the server reported; if it is a restriction of your managed service, Lockkeeper can't run there")
+		return []Finding{{
+			Level: Serious,
+			What:  what,
+			Why:   why,
+			Fix: "resolve the error that the server reported; " +
+				"if it is a restriction of your managed service, Lockkeeper can't run there",
+		}}
 	}
 
-	return warning(codeLock, what, why+", unless the error was transient", "review the other findings, then run doctor again")
+	return []Finding{{
+		Level: Warning,
+		Code:  codeLock,
+		What:  what,
+		Why:   why + ", unless the error was transient",
+		Fix:   "review the other findings, then run doctor again",
+	}}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
+// checkClock reports clocks that jump or disagree. Locks expire by the server's clock.
 func checkClock(f *Facts) []Finding {
 	const keep = "synchronize every host's clock with NTP (chrony or systemd-timesyncd), and never set it manually"
 	c := f.Clock
@@ -18,20 +19,39 @@ func checkClock(f *Facts) []Finding {
 
 	var findings []Finding
 	if c.Stepped > 0 {
-		findings = append(findings, warning(codeClockJump, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", formatDuration(c.Stepped)),
-			"if the server clock jumps forward, locks expire while their holders "+
-				"are still working; if it jumps back, locks of dead processes last longer", keep)...)
+		findings = append(findings, Finding{
+			Level: Warning,
+			Code:  codeClockJump,
+			What: fmt.Sprintf("the clock on this host or the server jumped by %s during the check",
+				formatDuration(c.Stepped)),
+			Why: "if the server clock jumps forward, locks expire while their holders " +
+				"are still working; if it jumps back, locks of dead processes last longer",
+			Fix: keep,
+		})
 	}
 
 	if ahead := f.Keys.FenceAhead; ahead > time.Minute {
-		findings = append(findings, warning(codeFenceAhead, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", formatDuration(ahead)),
-			"either the keys came from another server, or the clock was set back, which makes locks of dead processes last longer", keep)...)
+		findings = append(findings, Finding{
+			Level: Warning,
+			Code:  codeFenceAhead,
+			What:  fmt.Sprintf("a stored fencing token is %s ahead of the server clock", formatDuration(ahead)),
+			Why: "either the keys came from another server, or the clock was set back, " +
+				"which makes locks of dead processes last longer",
+			Fix: keep,
+		})
 	}
 
 	if off := c.minOffset(); off.Abs() > time.Second && c.Stepped == 0 {
-		findings = append(findings, warning(codeClock, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), formatDuration(c.Error)),
-			"one of the clocks is wrong. If a correction moves the server clock forward, locks expire early. Schedulers use their own host's clock",
-			keep, "timedatectl set-ntp true")...)
+		findings = append(findings, Finding{
+			Level: Warning,
+			Code:  codeClock,
+			What: fmt.Sprintf("the server clock is %s this host's (+/- %s)",
+				direction(c.Ahead), formatDuration(c.Error)),
+			Why: "one of the clocks is wrong. If a correction moves the server clock forward, " +
+				"locks expire early. Schedulers use their own host's clock",
+			Fix:      keep,
+			Commands: []string{"timedatectl set-ntp true"},
+		})
 	}
 
 	for _, r := range f.Replicas {
@@ -45,7 +65,14 @@ func checkClock(f *Facts) []Finding {
 			why = "after a failover to this replica, locks of dead processes last longer"
 		}
 
-		findings = append(findings, warning(codeReplicaClock, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), formatDuration(to.Error)), why, keep)...)
+		findings = append(findings, Finding{
+			Level: Warning,
+			Code:  codeReplicaClock,
+			What: fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)",
+				r.Address, direction(to.Ahead), formatDuration(to.Error)),
+			Why: why,
+			Fix: keep,
+		})
 	}
 
 	if len(findings) > 0 {
@@ -66,25 +93,37 @@ func direction(ahead time.Duration) string {
 // checkLatency compares the latency with the renewal timeout. The client renews after a third of the TTL, and waits up
 // to a quarter of the TTL for the reply.
 func checkLatency(f *Facts) []Finding {
-	l := f.Latency
-	if l.N == 0 {
+	latency := f.Latency
+	if latency.N == 0 {
 		return nil
 	}
 
-	what := fmt.Sprintf("median latency is %s, and the slowest of %d requests took %s; the lock TTL is %s", formatDuration(l.Median), l.N, formatDuration(l.Max), f.TTL)
-	fix, commands := "increase the lock TTL, or investigate why Redis is slow", []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"}
-	if l.Ping > l.Median/2 {
-		fix, commands = "most of the latency comes from the network; increase the lock TTL or move closer to Redis", nil
+	what := fmt.Sprintf("median latency is %s, and the slowest of %d requests took %s; the lock TTL is %s",
+		formatDuration(latency.Median), latency.N, formatDuration(latency.Max), f.TTL)
+	timeout := core.RenewTimeout(f.TTL)
+	if latency.Median < f.TTL/20 && max(latency.Median, latency.Max) < timeout {
+		return pass("%s", what)
 	}
 
-	switch {
-	case l.Median >= core.RenewTimeout(f.TTL):
-		return problem(Serious, what, "renewals time out, so every lock is lost", fix, commands...)
-	case l.Median >= f.TTL/20 || l.Max >= core.RenewTimeout(f.TTL):
-		return warning(codeLatency, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
+	finding := Finding{
+		Level:    Warning,
+		Code:     codeLatency,
+		What:     what,
+		Why:      "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals",
+		Fix:      "increase the lock TTL, or investigate why Redis is slow",
+		Commands: []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"},
+	}
+	if latency.Median >= timeout {
+		finding.Level = Serious
+		finding.Why = "renewals time out, so every lock is lost"
 	}
 
-	return pass("%s", what)
+	if latency.Ping > latency.Median/2 {
+		finding.Fix = "most of the latency comes from the network; increase the lock TTL or move closer to Redis"
+		finding.Commands = nil
+	}
+
+	return []Finding{finding}
 }
 
 // longStall is the threshold for reporting a stall.
@@ -104,13 +143,26 @@ func checkStalls(f *Facts) []Finding {
 	fork := time.Duration(forked) * time.Microsecond
 	var findings []Finding
 	if s := f.Slowest; s.Took >= longStall {
-		findings = append(findings, withCode(codeSlowCommand, problem(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), formatDuration(s.Took), formatDuration(s.Ago)), why,
-			"change the program that sends it to work incrementally (SCAN instead of KEYS, UNLINK instead of DEL)", "SLOWLOG GET 10"))...)
+		findings = append(findings, Finding{
+			Level: level(s.Took),
+			Code:  codeSlowCommand,
+			What: fmt.Sprintf("a slow %s command took %s (%s ago)",
+				strings.ToUpper(s.Command), formatDuration(s.Took), formatDuration(s.Ago)),
+			Why: why,
+			Fix: "change the program that sends it to work incrementally " +
+				"(SCAN instead of KEYS, UNLINK instead of DEL)",
+			Commands: []string{"SLOWLOG GET 10"},
+		})
 	}
 
 	if fork >= longStall {
-		findings = append(findings, withCode(codeSlowFork, problem(level(fork), "Redis was blocked for "+formatDuration(fork)+" the last time it forked to save its data", why,
-			"store less data per server, or take snapshots on a replica"))...)
+		findings = append(findings, Finding{
+			Level: level(fork),
+			Code:  codeSlowFork,
+			What:  "Redis was blocked for " + formatDuration(fork) + " the last time it forked to save its data",
+			Why:   why,
+			Fix:   "store less data per server, or take snapshots on a replica",
+		})
 	}
 
 	if findings == nil && known {
@@ -120,6 +172,7 @@ func checkStalls(f *Facts) []Finding {
 	return findings
 }
 
+// checkConnections reports limits and timeouts that can keep a client from renewing its locks.
 func checkConnections(f *Facts) []Finding {
 	var findings []Finding
 	limit, known := f.Info.number("maxclients")
@@ -134,19 +187,36 @@ func checkConnections(f *Facts) []Finding {
 			level = Serious
 		}
 
-		findings = append(findings, withCode(codeConnections, problem(level, fmt.Sprintf("%d of %d connections are in use", now, limit),
-			"at the limit, a process that needs to reconnect can't renew its locks", "find out which program holds the connections, or raise the limit",
-			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", limit*2)))...)
+		findings = append(findings, Finding{
+			Level:    level,
+			Code:     codeConnections,
+			What:     fmt.Sprintf("%d of %d connections are in use", now, limit),
+			Why:      "at the limit, a process that needs to reconnect can't renew its locks",
+			Fix:      "find out which program holds the connections, or raise the limit",
+			Commands: []string{"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", limit*2)},
+		})
 	}
 
 	idle, hasTimeout := f.setting("timeout")
 	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= core.RenewInterval(f.TTL) {
-		findings = append(findings, warning(codeIdleTimeout, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
-			fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect", formatDuration(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
+		findings = append(findings, Finding{
+			Level: Warning,
+			Code:  codeIdleTimeout,
+			What:  fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
+			Why: fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect",
+				formatDuration(core.RenewInterval(f.TTL))),
+			Commands: []string{"CONFIG SET timeout 0"},
+		})
 	}
 
 	if f.Advice != "" {
-		findings = append(findings, warning(codeClientTimeout, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
+		findings = append(findings, Finding{
+			Level: Warning,
+			Code:  codeClientTimeout,
+			What:  "the client waits too long for an unresponsive server",
+			Why:   "its locks expire before it switches to another server",
+			Fix:   f.Advice,
+		})
 	}
 
 	if findings == nil && (known && hasNow) {
@@ -159,20 +229,32 @@ func checkConnections(f *Facts) []Finding {
 // minPubSubBuffer is a sufficient output buffer for one subscriber: messages are short, and a handoff sends only one.
 const minPubSubBuffer = 64 << 10
 
+// checkSubscriptions reports settings that delay the handoff of a lock to the next waiter.
 func checkSubscriptions(f *Facts) []Finding {
 	var findings []Finding
 	alive, known := f.setting("tcp-keepalive")
 	if known && alive == 0 {
-		findings = append(findings, warning(codeKeepalive, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
-			"a lock can be handed to a dead waiter, which delays the next waiter by up to 4 s", "", "CONFIG SET tcp-keepalive 60")...)
+		findings = append(findings, Finding{
+			Level:    Warning,
+			Code:     codeKeepalive,
+			What:     "Redis can't detect that a client's host is down (tcp-keepalive 0)",
+			Why:      "a lock can be handed to a dead waiter, which delays the next waiter by up to 4 s",
+			Commands: []string{"CONFIG SET tcp-keepalive 60"},
+		})
 	}
 
 	words := strings.Fields(f.Config["client-output-buffer-limit"]) // class, hard limit, soft limit, seconds, ...
 	for i := 0; i+3 < len(words); i += 4 {
 		hard, _ := strconv.ParseInt(words[i+1], 10, 64)
 		if words[i] == "pubsub" && hard > 0 && hard < minPubSubBuffer {
-			findings = append(findings, warning(codePubSubBuffer, fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
-				"waiters then miss notifications and fall back to polling", "", `CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`)...)
+			findings = append(findings, Finding{
+				Level: Warning,
+				Code:  codePubSubBuffer,
+				What: fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered "+
+					"(client-output-buffer-limit)", plural(hard, "byte", "bytes")),
+				Why:      "waiters then miss notifications and fall back to polling",
+				Commands: []string{`CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`},
+			})
 		}
 	}
 
@@ -183,14 +265,20 @@ func checkSubscriptions(f *Facts) []Finding {
 	return findings
 }
 
+// checkScripts reports a server on which SCRIPT KILL can never run.
 func checkScripts(f *Facts) []Finding {
 	limit, known := f.setting("lua-time-limit")
 	switch {
 	case !known:
 		return nil
 	case limit <= 0:
-		return warning(codeScriptLimit, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
-			"", "CONFIG SET lua-time-limit 5000")
+		return []Finding{{
+			Level:    Warning,
+			Code:     codeScriptLimit,
+			What:     "a runaway script can't be killed (lua-time-limit 0)",
+			Why:      "it would block all clients until you kill Redis, which loses all unsaved writes",
+			Commands: []string{"CONFIG SET lua-time-limit 5000"},
+		}}
 	}
 
 	return pass("a runaway script can be killed after %s", time.Duration(limit)*time.Millisecond)

@@ -24,10 +24,20 @@ func (f *Facts) redisVersion() []Finding {
 	switch major := f.Info.major(); {
 	case major == 0: // the server hides its version
 	case major < 6:
-		return problem(Serious, f.Info.product()+" is too old", "Lockkeeper's scripts require version 6.0 or newer", "upgrade the server")
+		return []Finding{{
+			Level: Serious,
+			What:  f.Info.product() + " is too old",
+			Why:   "Lockkeeper's scripts require version 6.0 or newer",
+			Fix:   "upgrade the server",
+		}}
 	case name != "Redis" && name != "Valkey":
-		return warning(codeUntestedServer, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
-			"its scripting, ACLs and key expiration may differ in ways that affect locks", "use Redis or Valkey")
+		return []Finding{{
+			Level: Warning,
+			Code:  codeUntestedServer,
+			What:  f.Info.product() + " implements the Redis protocol, but has not been tested with Lockkeeper",
+			Why:   "its scripting, ACLs and key expiration may differ in ways that affect locks",
+			Fix:   "use Redis or Valkey",
+		}}
 	}
 
 	return nil
@@ -38,8 +48,12 @@ func (f *Facts) streamSupport() []Finding {
 		return nil
 	}
 
-	return problem(Serious, "Redis is too old to consume streams with take: "+f.UnsupportedStreams.String(),
-		"workers pause these mappings, and their entries stay in Redis", "upgrade to Redis 6.2 or newer")
+	return []Finding{{
+		Level: Serious,
+		What:  "Redis is too old to consume streams with take: " + f.UnsupportedStreams.String(),
+		Why:   "workers pause these mappings, and their entries stay in Redis",
+		Fix:   "upgrade to Redis 6.2 or newer",
+	}}
 }
 
 // findUnsupportedStreams returns the key patterns of the mappings that consume streams, if Redis rejects the exclusive

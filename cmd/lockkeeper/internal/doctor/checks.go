@@ -61,9 +61,13 @@ func checkCrontab(f *Facts) []Finding {
 		return nil
 	}
 
-	return warning(codeCrontab, "cron also runs this crontab's commands, from "+f.CronFile,
-		"cron does not use locks, so each job runs an extra time on every host where cron is active",
-		"remove the entries from cron; for instructions, run lockkeeper schedule check with the same flags")
+	return []Finding{{
+		Level: Warning,
+		Code:  codeCrontab,
+		What:  "cron also runs this crontab's commands, from " + f.CronFile,
+		Why:   "cron does not use locks, so each job runs an extra time on every host where cron is active",
+		Fix:   "remove the entries from cron; for instructions, run lockkeeper schedule check with the same flags",
+	}}
 }
 
 // setting returns an integer setting, or false if it is unknown or not an integer.
@@ -71,6 +75,15 @@ func (f *Facts) setting(name string) (int64, bool) {
 	n, err := strconv.ParseInt(f.Config[name], 10, 64)
 	return n, err == nil
 }
+
+// clusterNodeTimeout returns the cluster-node-timeout setting, or false if it is unknown.
+func (f *Facts) clusterNodeTimeout() (time.Duration, bool) {
+	ms, isKnown := f.setting("cluster-node-timeout")
+	return time.Duration(ms) * time.Millisecond, isKnown
+}
+
+// hasNoReplica reports whether the server is known to have no replica.
+func (f *Facts) hasNoReplica() bool { return f.Info.listsReplicas() && len(f.Replicas) == 0 }
 
 // forServer removes the permissions that the server doesn't support.
 func (f *Facts) forServer(use acl.Requirements) acl.Requirements {
@@ -175,4 +188,9 @@ func runOnAll(check func(*Facts) []Finding, all []*Facts) []Finding {
 	}
 
 	return problems
+}
+
+// oneLine formats a multiline error, such as one from errors.Join, as a single line.
+func oneLine(err error) string {
+	return strings.Join(strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' }), "; ")
 }

@@ -2,6 +2,10 @@ package doctor
 
 import (
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"os"
 	"path/filepath"
 	"strings"
@@ -26,14 +30,41 @@ func assertCodes(t *testing.T, r *Report) {
 
 func TestChecksCreateNoWarningWithoutCode(t *testing.T) {
 	t.Parallel()
-	paths, err := filepath.Glob("check*.go")
+	paths, err := filepath.Glob("*.go")
 	require.NoError(t, err)
 
+	files := token.NewFileSet()
+	warnings := 0
 	for _, path := range paths {
-		source, err := os.ReadFile(path)
+		file, err := parser.ParseFile(files, path, nil, 0)
 		require.NoError(t, err)
-		assert.False(t, strings.Contains(string(source), "problem(Warning"), path, "must call warning instead")
+		for node := range ast.Preorder(file) {
+			fields := fieldsOfLiteral(node)
+			if fields["Level"] == "Warning" && !strings.HasSuffix(path, "_test.go") {
+				warnings++
+				assert.NotEqual(t, fields["Code"], "", "the warning needs a Code", files.Position(node.Pos()))
+			}
+		}
 	}
+
+	assert.Greater(t, warnings, 0)
+}
+
+// fieldsOfLiteral returns the source text of each keyed field, if node is a composite literal.
+func fieldsOfLiteral(node ast.Node) map[string]string {
+	literal, ok := node.(*ast.CompositeLit)
+	if !ok {
+		return nil
+	}
+
+	fields := make(map[string]string)
+	for _, element := range literal.Elts {
+		if field, ok := element.(*ast.KeyValueExpr); ok {
+			fields[types.ExprString(field.Key)] = types.ExprString(field.Value)
+		}
+	}
+
+	return fields
 }
 
 func TestCodeNamesAreUnique(t *testing.T) {

@@ -26,7 +26,8 @@ func (k *Keys) counters() Counters {
 }
 
 func (c Counters) String() string {
-	return fmt.Sprintf("%s (about %s)", plural(c.N, "fencing token counter", "fencing token counters"), formatBytes(c.Bytes))
+	count := plural(c.N, "fencing token counter", "fencing token counters")
+	return fmt.Sprintf("%s (about %s)", count, formatBytes(c.Bytes))
 }
 
 // check reports counters that use a lot of memory.
@@ -35,6 +36,10 @@ func (c Counters) check() []Finding {
 		return nil
 	}
 
-	return problem(Note, "Redis has "+c.String(), "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
-		"lower Config.FenceTTL to a few minutes (--fence-ttl 5m), or use fewer lock names")
+	return []Finding{{
+		Level: Note,
+		What:  "Redis has " + c.String(),
+		Why:   "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
+		Fix:   "lower Config.FenceTTL to a few minutes (--fence-ttl 5m), or use fewer lock names",
+	}}
 }

@@ -69,6 +69,16 @@ func (i Info) replicas() []Replica {
 	return list
 }
 
+// monitoredPrimaries returns the names of the primaries that a Sentinel monitors.
+func (i Info) monitoredPrimaries() []string {
+	var names []string
+	for n := 0; i["master"+strconv.Itoa(n)] != ""; n++ {
+		names = append(names, pairs(i["master"+strconv.Itoa(n)])["name"])
+	}
+
+	return names
+}
+
 // pairs parses a=1,b=2.
 func pairs(text string) map[string]string {
 	fields := make(map[string]string)

@@ -23,14 +23,16 @@ func (l Level) rank() int { return slices.Index([]Level{Serious, Warning, Note, 
 
 // A Finding is a result of a check.
 type Finding struct {
-	Check    string   `json:"check"`
+	Check    string   `json:"check"` // set by Diagnose
 	Level    Level    `json:"level"`
-	What     string   `json:"what"`
-	Why      string   `json:"why,omitempty"`
+	What     string   `json:"what"`               // what the check found
+	Why      string   `json:"why,omitempty"`      // why it matters
 	Fix      string   `json:"fix,omitempty"`      // advice in prose
 	Commands []string `json:"commands,omitempty"` // uppercase for redis-cli or psql, otherwise for a shell
 
-	Code       Code `json:"code,omitempty"`     // empty unless the finding is a warning, or an accepted one
+	// Code names a warning for --ignore. A check must set it on every finding that can be a warning. Diagnose clears it
+	// if the finding has another level, so a serious problem can't be accepted.
+	Code       Code `json:"code,omitempty"`
 	IsAccepted bool `json:"accepted,omitempty"` // --ignore has turned this warning into a note
 
 	brief            string // printed after the name of a passing check in the text report
@@ -61,7 +63,14 @@ func (r *Report) fails() bool { return r.Verdict == Serious || r.isStrict && r.V
 // a server, such as the flush job's database.
 func Diagnose(all ...*Facts) *Report {
 	f := all[0]
-	r := &Report{Redis: f.Address, Server: f.Info.product(), Verdict: OK, Findings: []Finding{}, Rule: f.aclRule(), At: f.At}
+	r := &Report{
+		Redis:    f.Address,
+		Server:   f.Info.product(),
+		Verdict:  OK,
+		Findings: []Finding{},
+		Rule:     f.aclRule(),
+		At:       f.At,
+	}
 	if f.Database != nil {
 		r.Database = f.Database.Name
 	}
@@ -77,6 +86,10 @@ func Diagnose(all ...*Facts) *Report {
 
 		for _, finding := range runOnAll(c.run, all) {
 			finding.Check = c.id
+			if finding.Level != Warning {
+				finding.Code = ""
+			}
+
 			if f.Managed {
 				finding.replaceConfigSet()
 			}
@@ -108,10 +121,17 @@ func (f *Finding) replaceConfigSet() {
 		}
 	}
 
-	if len(settings) > 0 {
-		f.Commands = others
-		f.Fix = strings.TrimPrefix(f.Fix+"; ", "; ") + "CONFIG SET is unavailable on this server, so set " + strings.Join(settings, ", ") + " in the settings of your managed service"
+	if len(settings) == 0 {
+		return
 	}
+
+	f.Commands = others
+	if f.Fix != "" {
+		f.Fix += "; "
+	}
+
+	f.Fix += "CONFIG SET is unavailable on this server, so set " + strings.Join(settings, ", ") +
+		" in the settings of your managed service"
 }
 
 // count returns the number of findings with a level.
@@ -138,25 +158,4 @@ func (r *Report) countAccepted() (n int) {
 // pass returns the result of a check that found no problem.
 func pass(format string, args ...any) []Finding {
 	return []Finding{{Level: OK, What: fmt.Sprintf(format, args...)}}
-}
-
-// problem returns the result of a check that found one problem. A warning also needs a code; see warning and withCode.
-func problem(level Level, what, why, fix string, commands ...string) []Finding {
-	return []Finding{{Level: level, What: what, Why: why, Fix: fix, Commands: commands}}
-}
-
-// warning is problem for the level Warning.
-func warning(code Code, what, why, fix string, commands ...string) []Finding {
-	return withCode(code, problem(Warning, what, why, fix, commands...))
-}
-
-// withCode gives a code to those findings that are warnings.
-func withCode(code Code, findings []Finding) []Finding {
-	for i := range findings {
-		if findings[i].Level == Warning {
-			findings[i].Code = code
-		}
-	}
-
-	return findings
 }

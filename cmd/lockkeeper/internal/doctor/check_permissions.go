@@ -1,0 +1,151 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
+)
+
+// checkPermissions reports the permissions and commands that the Redis user lacks, and a user that has too many.
+func checkPermissions(f *Facts) []Finding {
+	r := &f.Permissions
+	switch {
+	case !r.Known:
+		return nil
+	case len(r.Missing)+len(r.Unsupported) > 0:
+		return append(f.missingCommands(), f.missingPermissions()...)
+	case r.Err != nil:
+		return []Finding{{
+			Level: Serious,
+			What:  "Redis rejects Lua scripts: " + oneLine(r.Err),
+			Why:   "every lock operation runs as a script",
+			Fix:   "allow EVAL and EVALSHA",
+		}}
+	case f.Config != nil && !f.Network.Local:
+		return []Finding{{
+			Level:    Note,
+			What:     fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
+			Why:      "an attacker who compromises a program that connects as this user gains the same permissions",
+			Fix:      "create a dedicated user for Lockkeeper",
+			Commands: []string{f.aclRule()},
+		}}
+	}
+
+	return pass("user %s has all required permissions", f.User)
+}
+
+// An impact is the effect of a missing permission.
+type impact struct {
+	drawback string // the result of acl.Without; "" if locks don't work at all
+	code     Code
+}
+
+// impacts lists all impacts, most severe first.
+var impacts = []impact{
+	{drawback: ""},
+	{drawback: acl.NoMigration, code: codeNoAsking},
+	{drawback: acl.NoNotifications, code: codeNoPubSub},
+	{drawback: acl.NoDeadWaiterCheck, code: codeNoWaiterCheck},
+	{drawback: acl.NoList, code: codeNoScan},
+}
+
+func (i impact) breaksLocks() bool { return i.drawback == "" }
+
+func (i impact) level() Level {
+	if i.breaksLocks() {
+		return Serious
+	}
+
+	return Warning
+}
+
+// withImpact returns those of the missing permissions that have the given impact.
+func (f *Facts) withImpact(missing []string, i impact) []string {
+	var permissions []string
+	for _, permission := range missing {
+		drawback := acl.Without(permission)
+		if f.Flush && drawback == acl.NoList {
+			drawback = "" // flush workers require SCAN
+		}
+
+		if drawback == i.drawback {
+			permissions = append(permissions, permission)
+		}
+	}
+
+	return permissions
+}
+
+// missingPermissions returns one finding for each impact of the missing permissions.
+func (f *Facts) missingPermissions() []Finding {
+	var findings []Finding
+	for _, impact := range impacts {
+		permissions := f.withImpact(f.Permissions.Missing, impact)
+		if len(permissions) == 0 {
+			continue
+		}
+
+		why := "locks work, but " + impact.drawback
+		if impact.breaksLocks() {
+			why = "operations that require these permissions fail (NOPERM)"
+			if slices.Contains(permissions, "+eval") {
+				why += "; other permissions can't be checked without +eval"
+			}
+		}
+
+		findings = append(findings, Finding{
+			Level:    impact.level(),
+			Code:     impact.code,
+			What:     fmt.Sprintf("user %s lacks %s", f.User, strings.Join(permissions, " ")),
+			Why:      why,
+			Commands: []string{acl.Grant(f.User, permissions)},
+		})
+	}
+
+	if len(findings) > 0 {
+		findings[0].Fix = "grant the missing permissions (first command), " +
+			"or set up the user with only those that Lockkeeper needs (second command)"
+		findings[0].Commands = append(findings[0].Commands, f.aclRule())
+	}
+
+	return findings
+}
+
+// missingCommands is like missingPermissions, for commands that are disabled or renamed.
+func (f *Facts) missingCommands() []Finding {
+	var findings []Finding
+	for _, impact := range impacts {
+		permissions := f.withImpact(f.Permissions.Unsupported, impact)
+		if len(permissions) == 0 {
+			continue
+		}
+
+		why := "locks work, but " + impact.drawback
+		if impact.breaksLocks() {
+			why = "operations that use these commands fail (ERR unknown command)"
+			if slices.Contains(permissions, "+eval") {
+				why += "; other commands can't be checked without EVAL"
+			}
+		}
+
+		commands := strings.ToUpper(strings.ReplaceAll(strings.Join(permissions, ", "), "+", ""))
+		findings = append(findings, Finding{
+			Level: impact.level(),
+			Code:  impact.code,
+			What:  "this server does not provide " + commands + " (disabled, renamed, or not allowed in scripts)",
+			Why:   why,
+		})
+	}
+
+	if len(findings) > 0 {
+		findings[0].Fix = "if you manage the server, remove the matching rename-command lines " +
+			"from redis.conf and restart Redis; use ACLs to restrict commands instead"
+		if findings[0].Level == Serious {
+			findings[0].Fix += ". Lockkeeper can't use a service that does not offer these commands"
+		}
+	}
+
+	return findings
+}
