@@ -3,34 +3,24 @@ package doctor
 import (
 	"context"
 	"errors"
-	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/schedulecmd"
-	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
+// doctorFlags holds the command line.
 type doctorFlags struct {
 	ttl      time.Duration
-	hasFile  bool // a config file or crontab determines ttl, unless --ttl is set
 	schedule bool
 	json     bool
 	strict   bool
 	ignore   []string
 
-	cronFile          string           // see Facts.CronFile
-	scheduleFile      *config.Schedule // nil unless the file is a schedule or crontab
-	hasPasswordInFlag bool
+	hasPasswordInFlag bool // see Facts.HasPasswordInFlag
 }
 
 // Command returns the doctor command.
@@ -67,11 +57,12 @@ lockkeeper status --check. For the warning codes, see docs/reference/doctor.md.`
 			f.hasPasswordInFlag = a.HasPasswordInFlag()
 			return cli.NoArgs(c, args)
 		},
-		RunE: func(c *cobra.Command, _ []string) error { return run(a, c, &f) },
+		RunE: func(c *cobra.Command, _ []string) error { return run(a, c, f) },
 	}
 	cli.AddFileFlag(c, "flush or schedule")
 	schedulecmd.AddCrontabFlags(c)
-	c.Flags().DurationVar(&f.ttl, "ttl", lockkeeper.DefaultTTL, "lock TTL to check against; with -f, defaults to the TTL in the config file")
+	c.Flags().DurationVar(&f.ttl, "ttl", lockkeeper.DefaultTTL,
+		"lock TTL to check against; with -f, defaults to the TTL in the config file")
 	c.Flags().BoolVar(&f.schedule, "schedule", false, "also check the permissions that schedulers need")
 	c.Flags().BoolVar(&f.strict, "strict", false, "exit with 1 on warnings too")
 	c.Flags().StringSliceVar(&f.ignore, "ignore", nil, "accept the warning with this `code`; can be repeated")
@@ -79,269 +70,145 @@ lockkeeper status --check. For the warning codes, see docs/reference/doctor.md.`
 	return c
 }
 
-func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
-	ignored, err := parseCodes(f.ignore)
+func run(a *cli.App, c *cobra.Command, flags doctorFlags) error {
+	ignored, err := parseCodes(flags.ignore)
 	if err != nil {
 		return err
 	}
 
-	j, err := loadConfig(a, c, f)
+	w, err := loadWorkload(a, c, flags)
 	if err != nil {
 		return err
 	}
 
-	if f.ttl <= 0 {
-		return cli.Usagef("--ttl %s: must be greater than 0", f.ttl)
+	if w.ttl <= 0 {
+		return cli.Usagef("--ttl %s: must be greater than 0", w.ttl)
 	}
 
-	s, err := a.Connect()
+	server, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	defer s.Close()
+	defer server.Close()
 
-	conn := &cleanupConn{Conn: s.Conn}
-	defer conn.deleteMarkerKeys(c.Context())
+	ctx := c.Context()
+	conn := &cleanupConn{Conn: server.Conn}
+	defer conn.deleteMarkerKeys(ctx)
 
-	target := Target{
-		Prefix: a.Prefix, TTL: f.ttl, Required: requiredPermissions(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
-		HasFile: f.hasFile, Conn: conn,
-	}
-	if j != nil {
-		target.Takes = len(j.NamesWithTake("")) > 0
-	}
-
-	facts, err := inspectAll(c.Context(), s, target)
-	if err == nil {
-		addCommonFacts(c.Context(), a, s, conn, j, f, facts)
-	}
-
+	in := &inspector{app: a, server: server, conn: conn, workload: w, hasPasswordInFlag: flags.hasPasswordInFlag}
+	facts, err := in.collectFacts(ctx)
 	switch {
-	case c.Context().Err() != nil:
+	case ctx.Err() != nil:
 		return errors.New("interrupted")
 	case err != nil:
-		return s.Explain(err)
+		return server.Explain(err)
 	}
 
 	report := Diagnose(facts...)
-	report.isStrict = f.strict
+	report.isStrict = flags.strict
 	report.accept(ignored)
-	return printReport(a, report, f.json)
-}
-
-// addCommonFacts runs the trials and inspects the database and the job. It copies the results to every server's
-// facts, so that findings aren't attributed to a single server.
-func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
-	var trials Trials
-	var follow Follow
-	var unsupportedStreams Sample
-	if first := facts[0]; !first.Info.isSentinel() && first.canDelete() {
-		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.listsReplicas()
-		trials = tryLocks(ctx, conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
-		first.HasAllKeys = trials.Lock.succeeded() && !s.IsClusterNode(ctx, a.Prefix)
+	if err := printReport(a, report, flags.json); err != nil {
+		return err
 	}
 
-	if j != nil {
-		cfg := j.Flush()
-		cfg.Prefix = a.KeyPrefix()
-		follow = tryFollow(ctx, conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
-		unsupportedStreams = findUnsupportedStreams(ctx, conn, a.Prefix, j.Mappings)
-		facts[0].Database = inspectDatabase(ctx, a, j, conn)
+	if report.fails() {
+		return cli.Exit(cli.ExitFailed, nil)
 	}
 
-	var flushJob *FlushJob
-	var schedule *Schedule
-	switch {
-	case facts[0].Info.isSentinel():
-	case j != nil && facts[0].Database.OpenErr == nil:
-		flushJob = inspectFlushJob(ctx, a, s, conn, j)
-	case f.scheduleFile != nil:
-		schedule = inspectSchedule(ctx, a, s, conn, f.scheduleFile)
-	}
-
-	for _, server := range facts {
-		server.FlushJob = flushJob
-		server.Schedule = schedule
-		server.HasPasswordInFlag = f.hasPasswordInFlag
-		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
-		server.UnsupportedStreams = unsupportedStreams
-		server.DB = s.Options().DB
-		server.CommandBuilder = a.StandaloneCommands()
-		if j != nil {
-			server.FlushOrigin = j.Origin()
-		}
-	}
-}
-
-// loadConfig reads the file given by -f or --crontab, if any, and sets the flags that it implies. It returns the flush
-// job's definition, or nil for a schedule, which has no database to check.
-func loadConfig(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Definition, error) {
-	if crontab, err := schedulecmd.LoadCrontab(a, c); crontab != nil || err != nil {
-		f.schedule, f.hasFile = true, true
-		if err == nil {
-			f.cronFile = crontab.Crontab.CronFile
-			f.scheduleFile = crontab
-		}
-
-		return nil, err
-	}
-
-	if !c.Flags().Changed(cli.FileFlag) {
-		return nil, nil
-	}
-
-	name, data, err := a.ReadFile(c, "flush or schedule")
-	if err != nil {
-		return nil, err
-	}
-
-	var j *flushfile.Definition
-	var ttl time.Duration
-	if config.IsSchedule(data) {
-		s, err := config.ParseSchedule(data, name)
-		if err != nil {
-			return nil, err
-		}
-
-		ttl, f.schedule = s.TTL, true
-		f.scheduleFile = s
-	} else {
-		if j, err = flushfile.Parse(a, name, data); err != nil {
-			return nil, err
-		}
-
-		if err := j.NeedDatabase(); err != nil {
-			return nil, err
-		}
-
-		ttl = j.TTL
-	}
-
-	if f.hasFile = true; !c.Flags().Changed("ttl") {
-		f.ttl = ttl
-	}
-
-	return j, nil
-}
-
-// requiredPermissions returns the permissions that the Redis user needs.
-func requiredPermissions(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) acl.Requirements {
-	required := acl.Locks(a.Prefix)
-	if s.Options().DB != 0 {
-		required.Commands = append(required.Commands, "select")
-	}
-
-	if s.Topology() == cli.Cluster {
-		required.Commands = append(required.Commands, "cluster|slots", "asking")
-	}
-
-	if j != nil {
-		required = required.And(acl.Worker(dataKeys(j.Mappings)...)).And(acl.Requirements{Commands: flush.FurtherCommands(j.Mappings)})
-		if len(j.NamesWithTake("")) > 0 && s.Topology() == cli.Cluster {
-			required = required.And(acl.TakeOnCluster(a.Prefix))
-		}
-
-		if slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Changed != "" }) && s.Topology() == cli.Cluster {
-			required = required.And(acl.ChangedOnCluster(a.Prefix))
-		}
-	}
-
-	if schedule {
-		required = required.And(acl.Schedule())
-	}
-
-	return required
-}
-
-// keyPart matches a placeholder such as {id}, or an escaped (doubled) brace, in a mapping's key pattern.
-var keyPart = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}`)
-
-// dataKeys returns ACL patterns that match the mappings' Redis keys.
-func dataKeys(mappings []flush.Mapping) []string {
-	patterns := make([]string, len(mappings))
-	for i := range mappings {
-		patterns[i] = keyPart.ReplaceAllStringFunc(script.EscapeGlob(mappings[i].Keys), func(part string) string {
-			if part == "{{" || part == "}}" {
-				return part[:1]
-			}
-
-			return "*"
-		})
-	}
-
-	for i := range mappings {
-		if set := mappings[i].Changed; set != "" {
-			patterns = append(patterns, script.EscapeGlob(set))
-		}
-	}
-
-	return patterns
+	return nil
 }
 
 func printReport(a *cli.App, r *Report, asJSON bool) error {
+	if asJSON {
+		return cli.PrintJSON(a.Stdout, r)
+	}
+
 	screen := a.NewScreen(a.Stdout)
 	width, _ := screen.Size()
-	err := error(nil)
-	if asJSON {
-		err = cli.PrintJSON(a.Stdout, r)
-	} else {
-		err = r.Print(a.Stdout, cli.Layout{Width: width, Height: cli.LayoutOf(a.Stdout).Height}, screen.Color)
-	}
-
-	if err == nil && r.fails() {
-		err = cli.Exit(cli.ExitFailed, nil)
-	}
-
-	return err
+	return r.Print(a.Stdout, cli.Layout{Width: width, Height: cli.LayoutOf(a.Stdout).Height}, screen.Color)
 }
 
-// inspectDatabase collects the facts about a flush job's database.
-func inspectDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn) *Database {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
+// An inspector collects the facts for one run of the command.
+type inspector struct {
+	app      *cli.App
+	server   *cli.Server
+	conn     lockkeeper.Conn // server.Conn, wrapped in a cleanupConn
+	workload workload
 
-	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), TablesCommand: j.TablesCommand(), Load: j.Command("load --dry-run"), Network: j.Target.NetworkFileSystem()}
-	if j.OnlyTakes() {
-		d.AcceptEmpty = j.Command("resume --accept-empty")
-	}
+	hasPasswordInFlag bool
+}
 
-	sink, err := j.Open(ctx, flushfile.ToCheck)
+// collectFacts returns the facts of every primary.
+func (in *inspector) collectFacts(ctx context.Context) ([]*Facts, error) {
+	w := in.workload
+	all, err := inspectAll(ctx, in.server, Target{
+		Conn:     in.conn,
+		Prefix:   in.app.Prefix,
+		Locks:    in.app.Locks,
+		TTL:      w.ttl,
+		TTLGiven: w.isTTLGiven,
+		HasFile:  w.hasFile(),
+		Flush:    w.flushJob != nil,
+		Takes:    w.takes(),
+		Required: w.requiredPermissions(in.app.Prefix, in.server),
+	})
 	if err != nil {
-		d.OpenErr = err
-		return d
-	}
-	defer sink.Close()
-
-	d.Version, d.User, d.Settings = j.Target.Version(ctx, sink.DB), j.Target.User(), j.Target.ReadSettings(ctx, sink.DB)
-	d.FenceErr = sink.SQL.Check(ctx)
-	if d.FenceErr == nil {
-		d.TablesErr = sink.CheckMappings(ctx)
+		return nil, err
 	}
 
-	if engine, err := newEngine(a, conn, sink, j); err == nil {
-		inspectHalts(ctx, engine, j, d)
+	first := all[0]
+	if !first.Info.isSentinel() && first.canDelete() {
+		in.addTrials(ctx, first)
 	}
 
-	if strings.HasPrefix(d.Version, "MySQL") {
-		d.UnlockableTables = findUnlockableTables(ctx, sink.DB, j.Mappings)
+	switch {
+	case w.flushJob != nil:
+		in.addFlushFacts(ctx, first)
+	case w.schedule != nil && !first.Info.isSentinel():
+		first.Schedule = in.inspectSchedule(ctx)
 	}
 
-	return d
+	for _, f := range all {
+		in.addCommonFacts(f, first)
+	}
+
+	return all, nil
 }
 
-// inspectHalts records what would keep a worker from writing to the database. It ignores errors, because checkPermissions
-// and checkTables report their causes.
-func inspectHalts(ctx context.Context, engine *flush.Engine, j *flushfile.Definition, d *Database) {
-	if err := engine.PreviewDatabase(ctx, nil); errors.Is(err, flush.ErrOtherDatabase) {
-		d.Refusal = err
-	}
+// addTrials tests real locks.
+func (in *inspector) addTrials(ctx context.Context, f *Facts) {
+	cfg := in.app.LockConfig(in.server.Conn, lockkeeper.Config{TTL: in.workload.ttl})
+	f.Trials = tryLocks(ctx, in.conn, cfg, !f.hasNoReplica())
+	f.HasAllKeys = f.Trials.Lock.succeeded() && !in.server.IsClusterNode(ctx, in.app.Prefix)
+}
 
-	if d.FenceErr != nil {
-		return
-	}
+// addFlushFacts tests change capture, and inspects the flush job and its database.
+func (in *inspector) addFlushFacts(ctx context.Context, f *Facts) {
+	job := in.workload.flushJob
+	cfg := job.Flush()
+	cfg.Prefix = in.app.KeyPrefix()
 
-	d.DataLost, _ = engine.IsEmptied(ctx, nil)
-	if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
-		d.AcceptRestored = j.Command("resume --accept-restored")
+	f.FlushOrigin = job.Origin()
+	f.Follow = tryFollow(ctx, in.conn, cfg, in.app.Prefix, in.server.Topology() == cli.Cluster)
+	f.UnsupportedStreams = findUnsupportedStreams(ctx, in.conn, in.app.Prefix, job.Mappings)
+	f.Database = in.inspectDatabase(ctx)
+	if !f.Info.isSentinel() && f.Database.OpenErr == nil {
+		f.FlushJob = in.inspectFlushJob(ctx)
 	}
+}
+
+// addCommonFacts adds what is the same for all servers, so that a finding about it isn't attributed to one of them.
+// first holds the results of the inspections that run only once.
+func (in *inspector) addCommonFacts(f, first *Facts) {
+	f.DB = in.server.Options().DB
+	f.CommandBuilder = in.app.StandaloneCommands()
+	f.HasPasswordInFlag = in.hasPasswordInFlag
+	f.CronFile = in.workload.cronFile()
+
+	f.Trials = first.Trials
+	f.Follow = first.Follow
+	f.UnsupportedStreams = first.UnsupportedStreams
+	f.FlushOrigin = first.FlushOrigin
+	f.FlushJob = first.FlushJob
+	f.Schedule = first.Schedule
 }

@@ -54,8 +54,8 @@ const (
 // settings lists the CONFIG parameters that the checks use.
 var settings = []string{
 	"appendfsync", "save", "stop-writes-on-bgsave-error", "min-replicas-to-write", "min-replicas-max-lag", "timeout",
-	"tcp-keepalive", "client-output-buffer-limit", "lua-time-limit", "protected-mode", "bind", "maxclients", "cluster-node-timeout",
-	"notify-keyspace-events",
+	"tcp-keepalive", "client-output-buffer-limit", "lua-time-limit", "protected-mode", "bind", "maxclients",
+	"cluster-node-timeout", "notify-keyspace-events",
 }
 
 // Inspect collects a server's facts without modifying its data. It returns the Conn's error if the server is
@@ -69,13 +69,26 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 		t.Node = t.Conn
 	}
 
-	f := &Facts{Address: t.Address, Server: t.Server.Addr, Topology: t.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: t.TTL, Required: t.Required, Flush: t.Flush, Takes: t.Takes}
-	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(t.Server.Username, "default"), t.Locks, t.TTLGiven, t.HasFile
-	f.Prefix = t.Prefix
-	if err := t.withTimeout(ctx, func(ctx context.Context) (err error) {
+	f := &Facts{
+		At:       time.Now().UTC().Truncate(time.Second),
+		Address:  t.Address,
+		Server:   t.Server.Addr,
+		Topology: t.Topology,
+		User:     cmp.Or(t.Server.Username, "default"),
+		Required: t.Required,
+		Prefix:   t.Prefix,
+		Locks:    t.Locks,
+		TTL:      t.TTL,
+		TTLGiven: t.TTLGiven,
+		HasFile:  t.HasFile,
+		Flush:    t.Flush,
+		Takes:    t.Takes,
+	}
+	err := t.withTimeout(ctx, func(ctx context.Context) (err error) {
 		t.scriptKeys, err = t.findScriptKeys(ctx, t.Node)
 		return err
-	}); isFatal(err) {
+	})
+	if isFatal(err) {
 		return nil, err
 	}
 
@@ -95,8 +108,8 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 	defer cancel()
 
 	for _, collect := range []func(context.Context, *Facts) error{
-		t.network, t.config, t.cluster, t.latency, t.slowest, t.permissions, t.tryAsking, t.channelACLs, t.tryWait, t.keys, t.replicas,
-		t.findShards, t.hiddenInfo, t.waitAsWorker,
+		t.network, t.config, t.cluster, t.latency, t.slowest, t.permissions, t.tryAsking, t.channelACLs,
+		t.tryWait, t.keys, t.replicas, t.findShards, t.hiddenInfo, t.waitAsWorker,
 	} {
 		_ = t.withTimeout(inspectCtx, func(ctx context.Context) error { return collect(ctx, f) })
 		if ctx.Err() != nil {
@@ -168,8 +181,12 @@ func isFatal(err error) bool {
 
 func (t *Target) network(ctx context.Context, f *Facts) error {
 	o := t.Server
-	f.Network = Network{Local: o.Network == "unix", TLS: o.TLSConfig != nil, NoPassword: o.Password == "" && o.CredentialsProvider == nil}
-	f.Network.SkipsVerify = o.TLSConfig != nil && o.TLSConfig.InsecureSkipVerify
+	f.Network = Network{
+		Local:       o.Network == "unix",
+		TLS:         o.TLSConfig != nil,
+		NoPassword:  o.Password == "" && o.CredentialsProvider == nil,
+		SkipsVerify: o.TLSConfig != nil && o.TLSConfig.InsecureSkipVerify,
+	}
 	host, _, err := net.SplitHostPort(o.Addr)
 	if err != nil || f.Network.Local {
 		return err
@@ -249,7 +266,13 @@ func (t *Target) slowest(ctx context.Context, f *Facts) error {
 func (t *Target) permissions(ctx context.Context, f *Facts) error {
 	lack, err := acl.Missing(ctx, t.Conn, t.Required, trialName())
 	var reply *lockkeeper.ReplyError
-	f.Permissions = Permissions{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Denied, Unsupported: lack.Unsupported, Err: err}
+	wasRejected := errors.As(err, &reply) && !reply.Transient()
+	f.Permissions = Permissions{
+		Known:       err == nil || wasRejected,
+		Missing:     lack.Denied,
+		Unsupported: lack.Unsupported,
+		Err:         err,
+	}
 	return err
 }
 
@@ -301,7 +324,8 @@ func (t *Target) replicas(ctx context.Context, f *Facts) error {
 			rdb := redis.NewClient(&o)
 			defer rdb.Close()
 
-			r.Clock, _ = measureClock(ctx, 10, func(ctx context.Context) (time.Time, error) { return rdb.Time(ctx).Result() })
+			serverTime := func(ctx context.Context) (time.Time, error) { return rdb.Time(ctx).Result() }
+			r.Clock, _ = measureClock(ctx, 10, serverTime)
 		})
 	}
 
@@ -389,7 +413,9 @@ func querySentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 			others, _ := Info(state).number("num-other-sentinels")
 			quorum, _ := Info(state).number("quorum")
 			downAfter, _ := Info(state).number("down-after-milliseconds")
-			view.Primary, view.Others, view.Quorum = net.JoinHostPort(state["ip"], state["port"]), int(others), int(quorum)
+			view.Primary = net.JoinHostPort(state["ip"], state["port"])
+			view.Others = int(others)
+			view.Quorum = int(quorum)
 			view.DownAfter = time.Duration(downAfter) * time.Millisecond
 			view.NoQuorum = c.CkQuorum(ctx, primary).Err()
 			return nil

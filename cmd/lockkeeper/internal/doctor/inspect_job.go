@@ -36,7 +36,8 @@ type Schedule struct {
 	StatusErr error
 }
 
-func inspectFlushJob(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition) *FlushJob {
+func (in *inspector) inspectFlushJob(ctx context.Context) *FlushJob {
+	j := in.workload.flushJob
 	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 	defer cancel()
 
@@ -46,17 +47,21 @@ func inspectFlushJob(ctx context.Context, a *cli.App, s *cli.Server, conn lockke
 	}
 	defer sink.Close()
 
-	engine, err := newEngine(a, conn, sink, j)
+	engine, err := in.newEngine(sink)
 	if err != nil {
 		return &FlushJob{Name: j.Job, FindingsErr: err, StatusErr: err}
 	}
 
-	job := &FlushJob{Name: j.Job, Mappings: make(map[string]flush.Mapping), Databases: s.DescribeDatabases(ctx)}
+	job := &FlushJob{
+		Name:      j.Job,
+		Mappings:  make(map[string]flush.Mapping),
+		Databases: in.server.DescribeDatabases(ctx),
+	}
 	for i, name := range flush.Names(j.Mappings) {
 		job.Mappings[name] = j.Mappings[i]
 	}
 
-	job.StatusErr = withObserver(ctx, a, conn, j.TTL, func(locks *lockkeeper.Client) error {
+	job.StatusErr = in.withObserver(ctx, j.TTL, func(locks *lockkeeper.Client) error {
 		lock, err := locks.Inspect(ctx, flush.LockName(j.Job))
 		if err != nil {
 			return err
@@ -74,34 +79,36 @@ func inspectFlushJob(ctx context.Context, a *cli.App, s *cli.Server, conn lockke
 	return job
 }
 
-func inspectSchedule(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, file *config.Schedule) *Schedule {
+func (in *inspector) inspectSchedule(ctx context.Context) *Schedule {
+	file := in.workload.schedule
 	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 	defer cancel()
 
-	schedule := &Schedule{File: file, Findings: schedulecmd.Diagnose(file, a.Clock())}
+	schedule := &Schedule{File: file, Findings: schedulecmd.Diagnose(file, in.app.Clock())}
 	if len(file.Jobs) == 0 {
 		return schedule
 	}
 
-	schedule.StatusErr = withObserver(ctx, a, conn, file.TTL, func(locks *lockkeeper.Client) (err error) {
-		schedule.Status, err = schedulecmd.Status(ctx, &cli.Console{App: a, Server: s, Locks: locks}, file)
+	schedule.StatusErr = in.withObserver(ctx, file.TTL, func(locks *lockkeeper.Client) (err error) {
+		console := &cli.Console{App: in.app, Server: in.server, Locks: locks}
+		schedule.Status, err = schedulecmd.Status(ctx, console, file)
 		return err
 	})
 	return schedule
 }
 
-// newEngine returns an engine that doesn't log.
-func newEngine(a *cli.App, conn lockkeeper.Conn, sink *flushfile.Sink, j *flushfile.Definition) (*flush.Engine, error) {
-	cfg := j.Flush()
-	cfg.Prefix = a.KeyPrefix()
+// newEngine returns an engine for the flush job that doesn't log.
+func (in *inspector) newEngine(sink *flushfile.Sink) (*flush.Engine, error) {
+	cfg := in.workload.flushJob.Flush()
+	cfg.Prefix = in.app.KeyPrefix()
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	return flush.New(conn, sink, cfg)
+	return flush.New(in.conn, sink, cfg)
 }
 
 // withObserver calls read with a client that ignores the failover flags, which may be invalid and have their own check.
-func withObserver(ctx context.Context, a *cli.App, conn lockkeeper.Conn, ttl time.Duration, read func(*lockkeeper.Client) error) error {
-	cfg := lockkeeper.Config{Prefix: a.KeyPrefix(), TTL: ttl, Logger: slog.New(slog.DiscardHandler)}
-	locks, err := lockkeeper.New(conn, cfg)
+func (in *inspector) withObserver(ctx context.Context, ttl time.Duration, read func(*lockkeeper.Client) error) error {
+	cfg := lockkeeper.Config{Prefix: in.app.KeyPrefix(), TTL: ttl, Logger: slog.New(slog.DiscardHandler)}
+	locks, err := lockkeeper.New(in.conn, cfg)
 	if err != nil {
 		return err
 	}
