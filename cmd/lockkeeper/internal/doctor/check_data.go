@@ -23,7 +23,7 @@ func checkEviction(f *Facts) []Finding {
 		return nil
 	}
 
-	eviction := f.Info.Eviction()
+	eviction := f.Info.eviction()
 	evicted, _ := f.Info.number("evicted_keys")
 	switch {
 	case eviction.Scope == flushstate.EvictsNothing:
@@ -96,7 +96,7 @@ func checkMemory(f *Facts) []Finding {
 		return f.checkHostMemory(used)
 	}
 
-	scope := f.Info.Eviction().Scope
+	scope := f.Info.eviction().Scope
 	isCache := scope == flushstate.EvictsKeysWithTTL || scope == flushstate.EvictsAnyKey // a cache is always full
 	hasRoom := used < limit/10*9
 	if isCache || hasRoom {

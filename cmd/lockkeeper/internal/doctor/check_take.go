@@ -53,7 +53,7 @@ func checkTake(f *Facts) []Finding {
 }
 
 func (f *Facts) takeEviction() []Finding {
-	switch e := f.Info.Eviction(); {
+	switch e := f.Info.eviction(); {
 	case e.Policy == "":
 		return []Finding{{
 			Level: Note,

@@ -13,18 +13,6 @@ import (
 // Info holds the fields of INFO or CLUSTER INFO by name. It is nil if the command was rejected.
 type Info map[string]string
 
-// ParseInfo parses the reply of INFO or CLUSTER INFO.
-func ParseInfo(text string) Info {
-	info := make(Info)
-	for line := range strings.Lines(text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
-			info[name] = value
-		}
-	}
-
-	return info
-}
-
 // number returns an integer field, or false if it is missing or not an integer.
 func (i Info) number(name string) (int64, bool) {
 	n, err := strconv.ParseInt(i[name], 10, 64)
@@ -139,7 +127,7 @@ func (i Info) product() string {
 	return name + " " + cmp.Or(version, "(unknown version)")
 }
 
-// Eviction returns the eviction policy from INFO, which is often allowed where CONFIG is denied.
-func (i Info) Eviction() flushstate.Eviction {
+// eviction returns the eviction policy from INFO, which is often allowed where CONFIG is denied.
+func (i Info) eviction() flushstate.Eviction {
 	return flushstate.NewEviction(i["maxmemory_policy"], i["maxmemory"])
 }

@@ -95,7 +95,7 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 	_ = t.withTimeout(ctx, func(ctx context.Context) error { // on error, f.Info stays nil
 		text, err := t.Redis.Info(ctx).Result()
 		if err == nil {
-			f.Info = ParseInfo(text)
+			f.Info = flushstate.ParseInfo(text)
 		}
 
 		return err
@@ -243,7 +243,7 @@ func (t *Target) cluster(ctx context.Context, f *Facts) error {
 	}
 
 	text, err := t.Redis.ClusterInfo(ctx).Result()
-	f.Cluster = ParseInfo(text)
+	f.Cluster = flushstate.ParseInfo(text)
 	return err
 }
 
