@@ -33,11 +33,7 @@ func (db *DB) FindMissingGrants(
 		}
 	}
 
-	own := []ownTable{fenceTable}
-	if takes {
-		own = append(own, db.takeTables()...)
-	}
-	for _, t := range own {
+	for _, t := range db.ownTables(takes) {
 		addIfDenied(t.probe(ctx, q), t.name, "SELECT", "INSERT", t.privilege)
 	}
 	for _, t := range mapped {

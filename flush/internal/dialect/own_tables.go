@@ -70,6 +70,14 @@ var fenceTable = ownTable{
 	privilegeSQL: "UPDATE lockkeeper_fence SET epoch = epoch",
 }
 
+// ownTables returns the tables that a job needs. takes says whether it has take mappings.
+func (db *DB) ownTables(takes bool) []ownTable {
+	if takes {
+		return append([]ownTable{fenceTable}, db.takeTables()...)
+	}
+	return []ownTable{fenceTable}
+}
+
 // takeTables returns the tables that only take mappings need.
 func (db *DB) takeTables() []ownTable {
 	return []ownTable{{

@@ -114,7 +114,7 @@ func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
 				return usersql.InStatement(i, err)
 			}
 		}
-		return nil
+		return s.checkPolicies(ctx, q, func(t securedTable) error { return t.require("SELECT", "UPDATE") })
 	})
 }
 
@@ -155,7 +155,12 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 	if err != nil {
 		return err
 	}
-	return bound.run(ctx, tx, rows, locking)
+	if err := bound.run(ctx, tx, rows, locking); err != nil {
+		return err
+	}
+
+	// This comes last, because the statements' table locks now keep the policies from changing.
+	return s.checkPolicies(ctx, tx, func(t securedTable) error { return s.db.checkUpdatable(ctx, tx, t) })
 }
 
 // bindUnlessCached returns the cached binding, or a new one if it is missing or has expired.

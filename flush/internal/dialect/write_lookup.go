@@ -93,7 +93,7 @@ func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, err
 	split := splitByStored(rows, stored)
 
 	for {
-		mayRetry, failure := w.insertOrConfirmMissing(ctx, split.missing)
+		mayRetry, failure := w.insertOrConfirmMissing(ctx, split)
 		if failure == nil {
 			return stored, w.updateExisting(ctx, split)
 		}
@@ -144,19 +144,25 @@ func (w *writer) lookUpRows(ctx context.Context, rows [][]any, lock rowLock) ([]
 
 // insertOrConfirmMissing inserts the rows that a lookup didn't find. If the mapping only updates, it confirms that
 // they don't exist instead. After an error, mayRetry says whether a concurrent insert could be the cause.
-func (w *writer) insertOrConfirmMissing(ctx context.Context, missing [][]any) (mayRetry bool, err error) {
+func (w *writer) insertOrConfirmMissing(ctx context.Context, split rowSplit) (mayRetry bool, err error) {
 	if w.plan.table.Write == Update {
 		// A row that seems to have been hidden from the lookup may just have been inserted since.
-		return true, w.confirmMissing(ctx, missing)
+		return true, w.confirmMissing(ctx, split)
 	}
-	err = w.insertMissing(ctx, missing)
+	err = w.insertMissing(ctx, split.missing)
 	// A concurrent insert causes a duplicate key error. It can't explain a row that is missing after our insert.
 	return !errors.Is(err, ErrSkipped), err
 }
 
-// confirmMissing returns ErrSkipped if one of the rows exists, but a row-level security policy hid it from the
-// lookup's SELECT FOR UPDATE, which returns only the rows that the user may update.
-func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
+// confirmMissing fails if row-level security hid rows from the lookup's SELECT FOR UPDATE, which returns only the rows
+// that the user may update. The error is a schemaError for a whole table, and ErrSkipped for a row that is readable.
+func (w *writer) confirmMissing(ctx context.Context, split rowSplit) error {
+	rows := split.missing
+	if len(rows) > 0 && len(split.existing) == 0 {
+		if err := w.checkNotHidden(ctx); err != nil {
+			return err
+		}
+	}
 	if !w.plan.hasTrait(rowPolicy) {
 		return nil
 	}

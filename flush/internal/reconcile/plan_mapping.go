@@ -100,7 +100,7 @@ func (p *planner) hasOwnTables(ctx context.Context) bool {
 	const noJob = "" // only the error matters
 	_, err := p.Sink.ReadPositions(ctx, noJob)
 	if err != nil {
-		return p.Sink.Tables.LacksPrivilege(p.Sink.ErrorCodeOf(err))
+		return p.Sink.Tables.LacksPrivilege(p.Sink.ErrorCodeOf(err)) || errors.Is(err, dialect.ErrOwnTablesHidden)
 	}
 	return true
 }

@@ -44,9 +44,17 @@ func (s *SQL) checkOwnTables(ctx context.Context) error {
 
 	// Take mappings also need lockkeeper_taken and lockkeeper_parked.
 	if s.Routes.Takes() {
-		return s.Tables.ProbeTaken(ctx, s.DB, s.ErrorCodeOf)
+		if err := s.Tables.ProbeTaken(ctx, s.DB, s.ErrorCodeOf); err != nil {
+			return err
+		}
 	}
-	return nil
+	return s.checkOwnPolicies(ctx)
+}
+
+// checkOwnPolicies fails if row-level security hides Lockkeeper's own tables. Their rows would seem to be lost, as after
+// a restore, so a read that finds nothing calls this too.
+func (s *SQL) checkOwnPolicies(ctx context.Context) error {
+	return s.Tables.CheckOwnPolicies(ctx, s.DB, s.Routes.Takes())
 }
 
 // probeFence checks that lockkeeper_fence is readable, by looking up an arbitrary resource name.

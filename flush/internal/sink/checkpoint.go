@@ -10,7 +10,11 @@ import (
 
 // ReadCheckpoint returns the checkpoint of a job, or the zero value.
 func (s *SQL) ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoint, error) {
-	return s.Tables.ReadCheckpoint(ctx, s.DB, job)
+	checkpoint, err := s.Tables.ReadCheckpoint(ctx, s.DB, job)
+	if err == nil && checkpoint.Commit == 0 {
+		err = s.checkOwnPolicies(ctx)
+	}
+	return checkpoint, err
 }
 
 // AdvanceCheckpoint advances the checkpoint outside a batch. known is the commit number that the caller last saw. If it
@@ -29,6 +33,9 @@ func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, ne
 // HasIdentity reports whether the database has an identity. Unlike sqlfence.Store.Identity, it writes nothing.
 func (s *SQL) HasIdentity(ctx context.Context) (bool, error) {
 	row, err := s.Fence.Current(ctx, flushstate.IdentityResource)
+	if err == nil && row.Owner == "" {
+		err = s.checkOwnPolicies(ctx)
+	}
 	return row.Owner != "", err
 }
 

@@ -1,0 +1,67 @@
+package dialect
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A policy is a row-level security policy that applies to this user.
+type policy struct {
+	command      string // SELECT, INSERT, UPDATE, DELETE or ALL
+	condition    string // its USING expression
+	isPermissive bool   // it admits rows, whereas a restrictive policy only filters them
+	namesUser    bool   // it names this user or one of its groups, rather than PUBLIC
+}
+
+func (p policy) admits(command string) bool {
+	coversRows := p.condition != "" || command == "INSERT" // WITH CHECK alone admits no existing row
+	return p.isPermissive && coversRows && (p.command == command || p.command == "ALL")
+}
+
+// A securedTable is a table whose row-level security applies to this user.
+type securedTable struct {
+	quotedName string
+	policies   []policy
+	remedy     string // a CREATE POLICY statement that admits this user to all rows
+}
+
+// allows reports whether each of the commands has a policy. A command without one finds no row.
+func (t securedTable) allows(commands ...string) bool {
+	for _, command := range commands {
+		if !slices.ContainsFunc(t.policies, func(p policy) bool { return p.admits(command) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// isOpenFor reports whether a policy for the command was evidently written with this user in mind. If the command then
+// finds no row, the user's part of the table is empty.
+func (t securedTable) isOpenFor(command string) bool {
+	return slices.ContainsFunc(t.policies, func(p policy) bool {
+		return p.admits(command) && (p.namesUser || p.condition == "true")
+	})
+}
+
+// hiddenError returns the error that pauses a mapping until its table has a policy for the command.
+func (t securedTable) hiddenError(command string) error {
+	return schemaError{fmt.Errorf("row-level security doesn't let this role %s any row of %s; "+
+		"if the role is dedicated to the flush, run %s", command, t.quotedName, t.remedy)}
+}
+
+// require returns an error for the first of the commands that has no policy.
+func (t securedTable) require(commands ...string) error {
+	for _, command := range commands {
+		if !t.allows(command) {
+			return t.hiddenError(command)
+		}
+	}
+	return nil
+}
+
+// A rowSearch is what a search for any row of a securedTable has found.
+type rowSearch struct {
+	canRead   bool
+	canUpdate bool // only set if the search is for an update
+	hasRows   bool // according to the server's statistics, which ignore policies
+}

@@ -1,0 +1,86 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// postgresSecuredQuery selects those of the tables in $1 whose row-level security applies to this user, each with its
+// remedy. It doesn't mention pg_policy in FROM, which a hardened server lets no ordinary role read.
+const postgresSecuredQuery = `SELECT t,
+  format('CREATE POLICY %I ON %s TO %I USING (true);', 'for_' || current_user, to_regclass(t), current_user)
+FROM unnest($1::text[]) AS t
+WHERE row_security_active(to_regclass(t)) AND has_table_privilege('pg_catalog.pg_policy', 'SELECT')`
+
+// postgresPoliciesQuery selects the policies of table $1 that apply to this user. Role 0 is PUBLIC.
+const postgresPoliciesQuery = `SELECT
+  CASE polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE' WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
+  coalesce(pg_get_expr(polqual, polrelid), ''), polpermissive, 0 <> ALL (polroles)
+FROM pg_policy
+WHERE polrelid = to_regclass($1::text)
+  AND EXISTS (SELECT FROM unnest(polroles) AS r WHERE CASE WHEN r = 0 THEN true ELSE pg_has_role(r, 'USAGE') END)
+ORDER BY polname`
+
+func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...string) ([]securedTable, error) {
+	if len(quotedNames) == 0 {
+		return nil, nil
+	}
+
+	var secured []securedTable
+	scan := func(rows *sql.Rows) error {
+		var t securedTable
+		err := rows.Scan(&t.quotedName, &t.remedy)
+		secured = append(secured, t)
+		return err
+	}
+	columns := []Column{{Type: value.Type{Kind: value.Text}}}
+	names := lists.Map(quotedNames, func(name string) []any { return []any{name} })
+	if err := queryArrays(ctx, q, scan, postgresSecuredQuery, columns, names); err != nil {
+		return nil, err
+	}
+
+	for i := range secured {
+		if err := s.readPolicies(ctx, q, &secured[i]); err != nil {
+			return nil, err
+		}
+	}
+	return secured, nil
+}
+
+func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) error {
+	scan := func(rows *sql.Rows) error {
+		var p policy
+		err := rows.Scan(&p.command, &p.condition, &p.isPermissive, &p.namesUser)
+		t.policies = append(t.policies, p)
+		return err
+	}
+	return query(ctx, q, scan, postgresPoliciesQuery, t.quotedName)
+}
+
+// searchRows runs in a savepoint. Rolling that back undoes the timeout, the row lock and any failure.
+func (postgres) searchRows(
+	ctx context.Context, tx *sql.Tx, quotedName string, lock rowLock,
+) (found rowSearch, isComplete bool, err error) {
+	begin := fmt.Sprintf("SAVEPOINT lockkeeper_search; SET LOCAL statement_timeout = %d", maxSearchTime.Milliseconds())
+	if _, err := tx.ExecContext(ctx, begin); err != nil {
+		return rowSearch{}, false, err
+	}
+
+	// Any locking clause applies the UPDATE policies too. This one blocks no update of the application.
+	canUpdate := "false"
+	if lock == updateLock {
+		canUpdate = "EXISTS (SELECT FROM " + quotedName + " FOR KEY SHARE)"
+	}
+	text := "SELECT EXISTS (SELECT FROM " + quotedName + "), " + canUpdate +
+		", pg_stat_get_live_tuples(to_regclass($1::text)) > 0"
+	searchErr := query(ctx, tx, scanInto(&found.canRead, &found.canUpdate, &found.hasRows), text, quotedName)
+
+	if _, err := tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT lockkeeper_search"); err != nil {
+		return rowSearch{}, false, err
+	}
+	return found, searchErr == nil, nil
+}

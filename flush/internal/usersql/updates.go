@@ -1,0 +1,22 @@
+package usersql
+
+// UpdatedTables returns the table of each UPDATE, also in a WITH clause, as the statement spells it.
+func (s *Statement) UpdatedTables() (names []string) {
+	for i, t := range s.Tokens {
+		beginsUpdate := t.Is("UPDATE") && (i == s.Verb || s.At(i-1).Is("("))
+		next := i + 1
+		if s.At(next).Is("ONLY") {
+			next++
+		}
+		if !beginsUpdate || !s.At(next).IsName() {
+			continue
+		}
+
+		name := s.At(next).Text
+		for ; s.At(next + 1).Is("."); next += 2 {
+			name += "." + s.At(next+2).Text
+		}
+		names = append(names, name)
+	}
+	return names
+}
