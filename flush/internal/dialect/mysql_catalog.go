@@ -269,6 +269,7 @@ func (s mysql) readTraits(ctx context.Context, q Queryer, info *tableInfo) error
 //	'hidden'                    MySQL only: the table may have triggers that the user can't see
 //	'unkeyed'                   a mirror only: no unique index includes a key column
 //	'after'                     MariaDB only: an AFTER INSERT or AFTER UPDATE trigger
+//	'zero'     posted_at        MariaDB only: a column that defaults to 0000-00-00
 //	'writes'                    MySQL only: any INSERT or UPDATE trigger
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	tableArgs := s.catalogArgs(info)
@@ -281,7 +282,8 @@ func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 		args = append(args, strings.Join(columnNames(info.table.Key), ","))
 	}
 	if s.isMariaDB {
-		return text + mariaDBAfterTriggersSQL + highRowLimit, append(args, tableArgs...)
+		text += mariaDBAfterTriggersSQL + mariaDBZeroDefaultsSQL
+		return text + highRowLimit, slices.Concat(args, tableArgs, tableArgs)
 	}
 
 	text += mysqlWriteTriggersSQL

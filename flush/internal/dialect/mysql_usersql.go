@@ -53,6 +53,13 @@ func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersq
 	if err != nil {
 		return "", err
 	}
+	insertsZeroDefault, err := b.statementInsertsZeroDefault(ctx, q, stmt)
+	if err != nil {
+		return "", err
+	}
+	if insertsZeroDefault {
+		session = session.allowingZeroDates()
+	}
 	b.session = session
 
 	settings, err := b.chooseSettings(ctx, q, stmt)

@@ -97,6 +97,13 @@ func (s mysql) lockRowsToDelete(
 func (s mysql) insertRows(
 	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict,
 ) (int64, error) {
+	if s.insertsZeroDefault(p) {
+		if err := s.rejectZeroDates(p, rows); err != nil {
+			return 0, err
+		}
+		s.session = s.session.allowingZeroDates()
+	}
+
 	const preparedArguments = 7200
 	limit := s.writeCapacity(p)
 	if s.session.prepares {
