@@ -80,7 +80,9 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 		var limit string
 		found.HidesIdleLimit = db.QueryRowContext(ctx, "SHOW idle_in_transaction_session_timeout").Scan(&limit) != nil
 		found.IdleForever, found.Dropped = limit == "0", d.findDroppedVariables(ctx, db)
-		settings = []setting{{"fsync", "SHOW fsync", []string{"on"}}}
+		if !isNeon(ctx, db) { // its storage service makes commits durable, and fsync is always off
+			settings = []setting{{"fsync", "SHOW fsync", []string{"on"}}}
+		}
 	default: // MariaDB's 3 syncs more often than 1
 		settings = []setting{{"innodb_flush_log_at_trx_commit", "SELECT @@innodb_flush_log_at_trx_commit", []string{"1", "3"}},
 			{"sync_binlog", "SELECT IF(@@log_bin, @@sync_binlog, 1)", []string{"1"}}}
@@ -97,6 +99,13 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 	}
 
 	return found
+}
+
+// isNeon reports whether a server has a setting of Neon's extension. Its roles prove nothing, because a dump copies them.
+func isNeon(ctx context.Context, db *sql.DB) bool {
+	var timeline sql.NullString
+	err := db.QueryRowContext(ctx, "SELECT current_setting('neon.timeline_id', true)").Scan(&timeline)
+	return err == nil && timeline.String != ""
 }
 
 // findDroppedVariables returns Settings.Dropped. Unlike those of a URL, such settings are not refused, because releases

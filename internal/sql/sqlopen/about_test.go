@@ -61,3 +61,16 @@ func TestVerifiesLessThanJDBC(t *testing.T) {
 		assert.Equal(t, requireParse(t, url).VerifiesLessThanJDBC(), want, url)
 	}
 }
+
+// Neon's extension defines neon.timeline_id, in pgxn/neon/libpagestore.c.
+func TestFsyncIsNotRequiredOnNeon(t *testing.T) {
+	withoutFsync := sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)
+	parsed := requireParse(t, withoutFsync+"&options=-c%20neon.timeline_id%3Df0")
+	db, _, err := parsed.Open(t.Context())
+	require.NoError(t, err)
+	defer db.Close()
+
+	settings := parsed.ReadSettings(t.Context(), db)
+
+	assert.Equal(t, len(settings.Loose), 0, settings.Loose)
+}

@@ -83,8 +83,8 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 			"file", j.Target.AbsolutePath())
 	}
 
-	if err := s.Migrate(ctx); err != nil {
-		return fmt.Errorf("%s: %w", j.Target, err)
+	if err := createTables(ctx, a, j, s); err != nil {
+		return err
 	}
 
 	isOtherDatabase := noteRefusal(ctx, a, j, s)
