@@ -94,11 +94,15 @@ func (mysql) classifyNumber(err error, code string) Class {
 	return Unclear // such as a number that a trigger invents
 }
 
-// isSystemOrClientCode reports whether a code is empty, or is in the range of the operating system or the client.
+// isSystemOrClientCode reports whether a code is empty, is in the range of the operating system or the client, or
+// comes from a proxy.
 func isSystemOrClientCode(code string) bool {
 	number, _ := strconv.Atoi(code) // 0 if there is none
-	return number < 1000 || (number >= 2000 && number < 3000)
+	return number < 1000 || (number >= 2000 && number < 3000) || slices.Contains(mysqlProxyErrors, code)
 }
+
+// mysqlProxyErrors mean that ProxySQL (900x) or RDS Proxy (9501) has no connection to the server.
+var mysqlProxyErrors = []string{"9001", "9002", "9004", "9501"}
 
 // mysqlReferenceErrors are foreign key violations: a parent row is missing, or is still referenced.
 var mysqlReferenceErrors = []string{"1216", "1217", "1451", "1452"}
@@ -151,7 +155,7 @@ var mysqlTransientErrors = []string{
 	"3101", "3572",
 	// The connection
 	"1040", "1043", "1047", "1053", "1077", "1079", "1080", "1129", "1130", "1135",
-	"1152", "1184", "1203", "1226", "1927", "3168", "3169", "4031",
+	"1152", "1184", "1203", "1226", "1927", "3032", "3168", "3169", "4031",
 	// The network
 	"1154", "1155", "1156", "1157", "1158", "1159", "1160", "1161",
 	// Disk, memory, limits of the server

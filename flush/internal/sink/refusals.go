@@ -33,6 +33,11 @@ func (s *SQL) YieldedToLock(err error) bool {
 	return !errors.Is(err, errOwnTables) && s.IsBusy(err)
 }
 
+// IsProxyFailure reports whether a proxy lost its server during Write, possibly because of one of the changes.
+func (s *SQL) IsProxyFailure(err error) bool {
+	return !errors.Is(err, errOwnTables) && s.Tables.IsProxyFailure(err)
+}
+
 // IsRefusedAtCommit reports whether a deferred constraint has refused the rows of Write.
 func (s *SQL) IsRefusedAtCommit(err error) bool {
 	class := s.Classify(err)

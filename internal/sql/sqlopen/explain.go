@@ -66,11 +66,13 @@ func (d Database) reason(err error) string {
 		return "the user has reached a resource limit: raise it with ALTER USER"
 	case "57P03":
 		return "the server is starting or stopping: try again in a moment"
+	case "3032":
+		return "the server is offline for maintenance: wait, or set offline_mode to OFF"
 	case "":
 		return d.reasonOfNetwork(err)
 	}
 
-	if reason := poolerOutage(err); reason != "" {
+	if reason := findProxyOutage(err); reason != "" {
 		return reason
 	}
 
@@ -79,27 +81,6 @@ func (d Database) reason(err error) string {
 	}
 
 	return "the server rejected the connection"
-}
-
-// poolerOutage returns why PgBouncer temporarily can't serve a client, or "" for any other error. Only the message tells,
-// because PgBouncer sends the same SQLSTATE for a wrong password or database name.
-func poolerOutage(err error) string {
-	if sqlerr.Code(err) != "08P01" {
-		return ""
-	}
-
-	mentions := func(phrases ...string) bool {
-		return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(err.Error(), phrase) })
-	}
-	switch {
-	case mentions("no more connections allowed", "connections exceeded", "too many"):
-		return "the pooler has no free connection: raise its limit, or close other connections"
-	case mentions("server_login_retry", "cannot connect to server", "query_wait_timeout", "client_login_timeout", "server conn crashed",
-		"the database system is", "shutting down", "is disabled"):
-		return "the pooler can't get a connection to the database: check that the database is up"
-	}
-
-	return ""
 }
 
 // IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
@@ -111,7 +92,7 @@ func IsDown(err error) bool {
 	}
 
 	switch sqlerr.Code(err) {
-	case "57P01", "57P03", "53300", "1040", "1053", "1203", "1226":
+	case "57P01", "57P03", "53300", "1040", "1053", "1203", "1226", "3032":
 		return true
 	case "":
 		isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
@@ -120,7 +101,7 @@ func IsDown(err error) bool {
 		return isCut || isOfNetwork || errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded)
 	}
 
-	return poolerOutage(err) != ""
+	return findProxyOutage(err) != ""
 }
 
 func (d Database) reasonOfNetwork(err error) string {

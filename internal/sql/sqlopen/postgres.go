@@ -183,7 +183,12 @@ func (d Database) preparePostgres(fallbacks postgresFallbacks) (*sql.DB, error) 
 
 		return nil
 	}
-	return limitPool(stdlib.OpenDB(*cfg, stdlib.OptionBeforeConnect(setPassword), stdlib.OptionAfterConnect(checkSession)), time.Minute), nil
+	options := []stdlib.OptionOpenDB{
+		stdlib.OptionBeforeConnect(setPassword),
+		stdlib.OptionAfterConnect(checkSession),
+		replaceAfterReadOnly(cfg),
+	}
+	return limitPool(stdlib.OpenDB(*cfg, options...), time.Minute), nil
 }
 
 // openPostgres connects. If a startup parameter is rejected, as by a pooler, it retries without session timeouts and
