@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -37,7 +38,8 @@ func (s *Flush) HasRates() bool {
 type Meter struct {
 	samples []sample // oldest first
 	out     int      // keys that were flushed since the first status
-	last    map[string]int
+
+	last map[string]flush.Stats // totals, by worker ID
 }
 
 type sample struct {
@@ -54,15 +56,12 @@ func (m *Meter) Add(s *Flush) {
 // rates returns the rates over roughly the last rateWindow, or nil for the first sample.
 func (m *Meter) rates(s *Flush) *Rates {
 	before, dirty := m.last, s.Dirty+s.Entries()
-	m.last = make(map[string]int)
+	m.last = make(map[string]flush.Stats)
 	for i := range s.Processes {
 		p := &s.Processes[i]
-		flushed := p.Total.Keys - p.Total.Changed + p.Total.Taken // a key that has changed again is still dirty
-		m.last[p.ID] = flushed
-		if was, known := before[p.ID]; known {
-			m.out += max(0, flushed-was)
-		} else if before != nil {
-			m.out += flushed // a new worker
+		m.last[p.ID] = p.Total
+		if before != nil { // a new worker's totals start at zero
+			m.out += flushedBetween(before[p.ID], p.Total)
 		}
 	}
 
@@ -89,4 +88,14 @@ func (m *Meter) rates(s *Flush) *Rates {
 	}
 
 	return r
+}
+
+// flushedBetween returns how many keys a worker flushed between two reports of its totals.
+//
+// Stats.Keys counts reads, so a key that waits for a locked row is counted on every retry. Stats.Held cancels that out,
+// except for the pages of a large key and the keys of take mappings. The number of finished changes limits those.
+func flushedBetween(before, after flush.Stats) int {
+	cleaned := func(s flush.Stats) int { return s.Keys - s.Changed - s.Held + s.Taken }
+	finished := func(s flush.Stats) int { return s.Upserts + s.Deletes + s.Parked + s.Missing + s.Dropped }
+	return max(0, min(cleaned(after)-cleaned(before), finished(after)-finished(before)))
 }

@@ -17,7 +17,7 @@ func TestRatesUseSlidingWindow(t *testing.T) {
 	at := func(seconds, dirty int, flushed ...int) *Flush {
 		s := &Flush{At: now.Add(time.Duration(seconds) * time.Second), Dirty: dirty}
 		for i, n := range flushed {
-			total := flush.Stats{Keys: n + 10, Changed: 10}
+			total := flush.Stats{Keys: n + 10, Upserts: n + 10, Changed: 10}
 			s.Processes = append(s.Processes, FlushProcess{ID: string(rune('A' + i)), Total: total})
 		}
 		return s
@@ -46,4 +46,29 @@ func TestRatesUseSlidingWindow(t *testing.T) {
 
 	got := (&Rates{In: 1234.5, Out: 2000, EmptySeconds: 90}).String()
 	assert.Equal(t, got, "in 1,235/s, out 2,000/s, empty in 1m30s")
+}
+
+func TestRetriesOfBlockedKeysAreNotFlushedKeys(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		total flush.Stats // after one second
+		want  float64
+	}{
+		{name: "all rows are locked", total: flush.Stats{Keys: 60, Held: 60}},
+		{name: "some rows are locked", total: flush.Stats{Keys: 65, Held: 60, Upserts: 500}, want: 5},
+		{name: "pages of a large key", total: flush.Stats{Keys: 35, Held: 5}},
+		{name: "counters", total: flush.Stats{Keys: 120, Changed: 20}},
+		{name: "a paused stream", total: flush.Stats{Keys: 1, Held: 1000}},
+		{name: "consumed entries", total: flush.Stats{Upserts: 7, Taken: 7}, want: 7},
+		{name: "keys without a write", total: flush.Stats{Keys: 3, Deletes: 1, Parked: 1, Missing: 1}, want: 3},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var meter Meter
+			meter.rates(&Flush{At: now, Dirty: 20, Processes: []FlushProcess{{ID: "A"}}})
+
+			got := meter.rates(&Flush{At: now.Add(time.Second), Dirty: 20, Processes: []FlushProcess{{ID: "A", Total: tt.total}}})
+
+			assert.Equal(t, got.Out, tt.want)
+		})
+	}
 }
