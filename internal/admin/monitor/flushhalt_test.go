@@ -123,8 +123,8 @@ func TestChoicesApplyToTheJob(t *testing.T) {
 			status:   flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true}}},
 			commands: []string{"parked ls --table t", "resume --table t"},
 		},
-		"a missing column": {
-			status:   flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, Retries: true}}},
+		"a missing table": {
+			status:   flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, Retries: true, Reason: "no such table: t"}}},
 			commands: []string{"migrate"},
 		},
 	} {

@@ -310,3 +310,18 @@ func TestStatusCheckFailsOnlyIfActionIsNeeded(t *testing.T) {
 	env.Flush("status", "--check").Assert(t, cli.ExitFailed, "NO ACTIVE PROCESS: ", "")
 	env.Flush("status", "--check", "--watch").Assert(t, cli.ExitUsage, "", "--check or --watch, not both")
 }
+
+func TestStatusSaysHowToRecoverFromRenamedColumn(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	startActiveWorker(env)
+	awaitFirstPass(env)
+
+	env.Exec("ALTER TABLE player RENAME COLUMN score TO total")
+	env.App.SetPoints(7, 10)
+	awaitStatus(env, "the mapping is paused", func(s *jobStatus) bool { return s.State == monitor.StateMapping })
+
+	status := env.Flush("status").Stdout
+	assert.Contains(t, status, "add the column to the table, or else edit the config file and restart the workers")
+	assert.NotContains(t, status, "flush migrate")
+}
