@@ -51,6 +51,7 @@ func newFileConnector(path string, access Access) *fileConnector {
 func (c *fileConnector) Driver() driver.Driver { return &sqlite.Driver{} }
 
 func (c *fileConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	opened, _ := os.Stat(c.path) // first, so that a replacement in between can't go unnoticed
 	name := url.URL{Scheme: "file", OmitHost: true, Path: c.path, RawQuery: c.options()}
 	conn, err := c.Driver().Open(name.String())
 	if err != nil {
@@ -58,17 +59,26 @@ func (c *fileConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	}
 
 	c.connected.Store(true)
-	if c.access == ReadOnly {
-		return conn, nil
+	if opened == nil { // the connection has created the file
+		opened, _ = os.Stat(c.path)
 	}
 
-	return adaptToJournal(ctx, conn.(fileConn))
+	if c.access == ReadOnly {
+		return &pathConn{fileConn: conn.(fileConn), path: c.path, opened: opened}, nil
+	}
+
+	writer, err := adaptToJournal(ctx, conn.(fileConn))
+	if err != nil {
+		return nil, err
+	}
+
+	return &pathConn{fileConn: writer, path: c.path, opened: opened, logPath: logPathOf(c.path)}, nil
 }
 
 // options returns the query of the next connection's URL.
 func (c *fileConnector) options() string {
 	switch {
-	case c.access == ReadOnly && hasLog(c.path):
+	case c.access == ReadOnly && hasContent(logPathOf(c.path)):
 		return commonOptions + "&mode=ro" // otherwise the last connection would copy the log into the file as it closes
 	case c.access == ReadOnly:
 		return commonOptions + "&mode=rw&_pragma=query_only(1)" // mode=ro would leave -wal and -shm files behind
@@ -81,15 +91,19 @@ func (c *fileConnector) options() string {
 	return writerOptions
 }
 
-// hasLog reports whether a database file has a write-ahead log that isn't empty.
-func hasLog(path string) bool {
+// logPathOf returns where a database file's write-ahead log would be, or "" if the file is missing.
+func logPathOf(path string) string {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
-		return false
+		return ""
 	}
 
-	log, err := os.Stat(path + "-wal")
-	return err == nil && log.Size() > 0
+	return path + "-wal"
+}
+
+func hasContent(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Size() > 0
 }
 
 // OpenInMemory returns an empty SQLite database that lasts until it is closed.

@@ -116,6 +116,21 @@ func TestReadOnlyAccessSeesCommittedRowsAndWritesNothing(t *testing.T) {
 	}
 }
 
+// A connection to the old file would replay the new file's journal.
+func TestConnectionToMovedFileIsNotReused(t *testing.T) {
+	t.Parallel()
+	for _, access := range []sqlopen.Access{sqlopen.ReadWrite, sqlopen.ReadOnly} {
+		path := storetest.NewFile(t)
+		storetest.Exec(t, openAsApplication(t, path), "CREATE TABLE t AS SELECT 'old' AS name")
+		ours := requireOpenWith(t, path, access)
+
+		require.NoError(t, os.Rename(path, path+".old"))
+		storetest.Exec(t, openAsApplication(t, path), "CREATE TABLE t AS SELECT 'new' AS name")
+
+		assert.Equal(t, storetest.QueryValue[string](t, ours, "SELECT name FROM t"), "new")
+	}
+}
+
 func TestInMemoryDatabaseIsSharedOnlyByItsOwnConnections(t *testing.T) {
 	db, err := sqlopen.OpenInMemory()
 	require.NoError(t, err)
