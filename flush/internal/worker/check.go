@@ -120,7 +120,8 @@ func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) err
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	mustSucceed := required || s.mayReachOtherDatabase()
+	mayBeReplaced := s.mayReachOtherDatabase()
+	mustSucceed := required || mayBeReplaced
 	compareErr := s.compareWithDatabase(ctx, control)
 
 	// Dropped tables would explain a failed comparison, so that error takes precedence.

@@ -132,6 +132,11 @@ func (c *WatchedConn) recordResult(sent time.Time, err error) error {
 		return err // canceled by the caller
 	}
 
+	var unsent *breaker.UnsentError
+	if errors.As(err, &unsent) && unsent.Failure == nil && errors.Is(err, context.DeadlineExceeded) {
+		return err // the caller had used up its time, for example on a locked database
+	}
+
 	down := err != nil
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {

@@ -116,6 +116,15 @@ func TestLongOutageDoesNotFloodTheLog(t *testing.T) {
 	})
 }
 
+func TestExpiredContextIsNotAnOutage(t *testing.T) {
+	conn := &WatchedConn{server: new(Server), log: slog.New(slog.DiscardHandler)}
+	_ = conn.recordResult(time.Now(), nil)
+
+	_ = conn.recordResult(time.Now(), &breaker.UnsentError{Err: context.DeadlineExceeded})
+
+	assert.NoError(t, conn.Ready())
+}
+
 // On a slow link, the second attempt times out while the first gets its response.
 func TestUnsentRetryIsNotAnOutage(t *testing.T) {
 	conn := &WatchedConn{server: new(Server), log: slog.New(slog.DiscardHandler)}
