@@ -314,3 +314,26 @@ func TestTwinIsRewrittenWithoutWaitingForInterval(t *testing.T) {
 
 	assert.Equal(t, worker.session.DelayAfterPass(), 0)
 }
+
+// user:Bob has no row of its own, because the row keeps the spelling bob.
+func TestDeletedKeyLeavesNoValueInItsTwinsRow(t *testing.T) {
+	t.Parallel()
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		scores := flush.Mapping{
+			Each: &flush.Each{Name: "{game}"},
+			Key:  flushtest.Columns("id text", "game int64"), Columns: flushtest.Columns("score int64 value"),
+		}
+		env := newCaseInsensitiveEnv(t, database, scores, "game BIGINT NOT NULL, score BIGINT, PRIMARY KEY (id, game)")
+		worker := newStepper(env, env.NewSession())
+		env.SetMarked("user:bob", "1", "10")
+		worker.passUntilNoBacklog()
+		env.SetMarked("user:Bob", "1", "20")
+		worker.passUntilNoBacklog()
+		env.AssertRows("SELECT score FROM u", "20")
+
+		env.DeleteMarked("user:Bob")
+		worker.passUntilNoBacklog()
+
+		env.AssertRows("SELECT score FROM u", "10")
+	})
+}
