@@ -37,6 +37,7 @@ var sqliteFacts = facts{
 	hasOneWriter:      true,
 	namesNoConstraint: true,
 	otherCommitsQuery: "PRAGMA data_version",
+	journalModeQuery:  "PRAGMA journal_mode",
 	unsendableMessage: "sqlite: invalid driver.Value", // modernc.org/sqlite
 
 	tablesQuery: `SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY 1`,

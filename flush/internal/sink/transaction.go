@@ -26,6 +26,7 @@ type transaction struct {
 	// These are set by run.
 	tx            *sql.Tx
 	beganAt       time.Time
+	blocksReaders bool         // its commit keeps all readers out
 	version       int64        // the version of the rows that it writes
 	skippedRowErr error        // a dialect.ErrSkipped to report after the commit
 	failedRoute   *route.Route // the mapping whose write failed, if any
@@ -59,7 +60,9 @@ func (t *transaction) beginTurn(ctx context.Context) error {
 	}
 	waited := t.beganAt.Sub(t.requestedAt)
 	t.writer.turns.begin(waited, otherCommits, t.beganAt)
-	return nil
+
+	t.blocksReaders, err = t.db.Tables.CommitBlocksReaders(ctx, t.tx)
+	return err
 }
 
 // mayCommitDespite reports whether err only means that a trigger or row policy skipped a row of a single dirty key.

@@ -13,15 +13,16 @@ import (
 // A TakenBatch holds the consumer's bookkeeping for one batch, from Fill until Ack. The changes
 // themselves are in the batch.Batch.
 type TakenBatch struct {
-	HasWork   bool             // the consumer made progress or has more to do
-	HasSynced bool             // the consumer reloaded its state for this batch (synchronize.go)
-	Items     int              // how many of the batch's last changes are consumed entries
-	Requests  []ledger.Request // the retries and drops of parked entries that the batch carries out
-	Retries   retry.Plan       // how Ack must update the retry queue
-	Parks     []batch.Parking  // the entries that the batch parked; waiting for a locked row, say, doesn't count
-	Faults    map[string]error // mappings to pause, with the reasons
-	Reports   []batch.Parking  // Redis keys that can't be consumed
-	Resolved  []string         // previously reported keys that can now be consumed
+	HasWork    bool             // the consumer made progress or has more to do
+	HasBacklog bool             // it had no room for all entries that it could have consumed
+	HasSynced  bool             // the consumer reloaded its state for this batch (synchronize.go)
+	Items      int              // how many of the batch's last changes are consumed entries
+	Requests   []ledger.Request // the retries and drops of parked entries that the batch carries out
+	Retries    retry.Plan       // how Ack must update the retry queue
+	Parks      []batch.Parking  // the entries that the batch parked; waiting for a locked row, say, doesn't count
+	Faults     map[string]error // mappings to pause, with the reasons
+	Reports    []batch.Parking  // Redis keys that can't be consumed
+	Resolved   []string         // previously reported keys that can now be consumed
 
 	bytes         int                     // the size of the staged entries
 	stagedBatches map[int]ledger.StagedID // the newest staged batch in each hash slot
@@ -130,4 +131,5 @@ func (c *Consumer) finishFill(b *batchBuilder) {
 	c.parkIfMappingLosesValues(b.lastChanges(b.taken.Items))
 	c.inFlight++
 	b.taken.HasWork = true
+	b.taken.HasBacklog = b.isFull() || b.sweeping || slices.ContainsFunc(c.tasks, c.isRunnable)
 }

@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
 // PassOnce runs a single pass. Unlike Pass, it doesn't scan first, or wait for locked and missing rows.
@@ -17,3 +19,10 @@ func (s *Session) SkipEntryRetryDelay() {
 
 // DelayAfterPass returns how long Run would sleep after the last pass, if that succeeded.
 func (s *Session) DelayAfterPass() time.Duration { return s.delayAfterPass(nil) }
+
+// ReadersTurnAfter returns the pause after one transaction that kept readers out for the given time.
+func ReadersTurnAfter(locked, interval time.Duration, hasBacklog bool) time.Duration {
+	var turn readersTurn
+	turn.record(&pendingBatch{Batch: &batch.Batch{}, isFull: hasBacklog}, txResult{exclusiveFor: locked})
+	return turn.take(interval)
+}

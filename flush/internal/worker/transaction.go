@@ -22,8 +22,9 @@ type transaction struct {
 // A txResult describes a finished transaction.
 type txResult struct {
 	transaction
-	took time.Duration
-	err  error
+	took         time.Duration
+	exclusiveFor time.Duration // how long it had the database to itself, if its commit kept readers out
+	err          error
 }
 
 // mayBeServerTimeout reports whether the transaction may have lost its connection because it had too many changes.
@@ -47,15 +48,20 @@ func (s *Session) limitsFor(b *pendingBatch, changes []batch.Change) sink.Limits
 func (s *Session) runTransaction(ctx context.Context, tx transaction) txResult {
 	began := time.Now()
 	checkpointUpdate := s.tracker.NextStep(tx.position)
-	ctx = sink.WithTxOptions(ctx, sink.TxOptions{Limits: tx.limits, Step: checkpointUpdate})
+	result := txResult{transaction: tx}
+	ctx = sink.WithTxOptions(ctx, sink.TxOptions{
+		Limits:      tx.limits,
+		Step:        checkpointUpdate,
+		OnExclusive: func(took time.Duration) { result.exclusiveFor += took },
+	})
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 
-	err := s.sink.Write(ctx, s.txNumber, tx.changes)
+	result.err = s.sink.Write(ctx, s.txNumber, tx.changes)
 	// The update itself records whether it was committed, so the tracker gets it even after an error.
 	s.tracker.RecordStep(checkpointUpdate)
 
-	result := txResult{transaction: tx, took: time.Since(began), err: err}
+	result.took = time.Since(began)
 	s.traceTransaction(result)
 	s.traceCommit(result)
 	return result

@@ -34,7 +34,7 @@ const (
 const (
 	RollbackJournalNote = "the SQLite file uses a rollback journal"
 	RollbackJournalCost = "readers and backups need a busy timeout, or .dump can silently be empty; " +
-		"a long query holds up the flush, so Redis keys can expire unwritten"
+		"a long query holds up the flush, so Redis keys can expire unwritten, and if such queries overlap, only WAL helps"
 )
 
 // A fileConn is a connection of the SQLite driver.
@@ -51,7 +51,7 @@ type fileConn interface {
 
 // adaptToJournal returns conn itself if its file uses write-ahead logging, which no program can turn off while conn is
 // open. It closes conn if it fails.
-func adaptToJournal(ctx context.Context, conn fileConn) (driver.Conn, error) {
+func adaptToJournal(ctx context.Context, conn fileConn) (fileConn, error) {
 	mode, err := readJournalMode(ctx, conn)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())

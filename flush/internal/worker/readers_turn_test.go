@@ -1,0 +1,68 @@
+package worker_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
+
+func TestReadersTurnLength(t *testing.T) {
+	const ms = time.Millisecond
+	tests := []struct {
+		name             string
+		locked, interval time.Duration
+		hasBacklog       bool
+		want             time.Duration
+	}{
+		{name: "nine times the commit", locked: 50 * ms, interval: time.Second, want: 450 * ms},
+		{name: "at most the interval", locked: 400 * ms, interval: time.Second, want: time.Second},
+		{name: "at most two seconds", locked: 400 * ms, interval: time.Minute, want: 2 * time.Second},
+		{name: "backlog", locked: 50 * ms, interval: time.Second, hasBacklog: true},
+		{name: "readers weren't blocked", interval: time.Second},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, worker.ReadersTurnAfter(tt.locked, tt.interval, tt.hasBacklog), tt.want)
+		})
+	}
+}
+
+// Each transaction marks another key, so a change is always pending. A busy machine can only lengthen the gaps.
+func TestRollbackJournalIsUnlockedBetweenCommits(t *testing.T) {
+	t.Parallel()
+	const commits, writeTime = 5, 10 * time.Millisecond
+	var env *flushtest.Env
+	starts := make(chan time.Time, commits)
+	written := 0
+	write := func(context.Context, *sql.Tx, []flush.Entry) error {
+		if written++; written <= commits {
+			starts <- time.Now()
+			env.SetMarked(fmt.Sprint("item:", written), "n", "1")
+			time.Sleep(writeTime)
+		}
+		return nil
+	}
+	env = flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		Name: "items", Keys: "item:{id}", Values: flushtest.Columns("n int64"), Func: write, Repeatable: true,
+	})
+	env.DB.SetMaxOpenConns(1)
+	env.Exec("PRAGMA journal_mode = DELETE")
+	env.SetMarked("item:0", "n", "1")
+
+	env.StartWorker("worker", env.Sink, func(cfg *flush.Config) { cfg.Interval = time.Second })
+
+	<-starts // the first commit reveals the journal mode
+	previous := <-starts
+	for range commits - 2 {
+		start := <-starts
+		assert.GreaterOrEqual(t, start.Sub(previous), 10*writeTime)
+		previous = start
+	}
+}
