@@ -12,8 +12,7 @@ import (
 // overviewOf returns the overview of a responsive Redis with one flush job.
 func overviewOf(job *Flush) *Overview {
 	overview := &Overview{Redis: Redis{Answers: true}, Flushes: []*Flush{job}}
-	overview.addStates("flush", job.Job, job.States)
-	overview.judge(nil)
+	overview.Judge(nil)
 	return overview
 }
 
@@ -109,7 +108,7 @@ func TestOverviewPutsTheWorstFirst(t *testing.T) {
 	o.addStates("flush", "a", statesOf(flush.Status{Parked: 2}))
 	o.addStates("flush", "b", statesOf(flush.Status{Pauses: []flush.Pause{{Table: "player"}}}))
 	o.addStates("flush", "c", statesOf(flush.Status{Restored: now}))
-	o.judge(nil)
+	o.Judge(nil)
 
 	var names []string
 	for _, state := range o.States {

@@ -35,20 +35,6 @@ func (c *Collector) JobStatus(j ScheduledJob, runs []schedule.Run) Status {
 	return s
 }
 
-// mainState returns the state that fails a job's check or, if there is none, the job's own first state.
-func (s *Schedule) mainState(job string) State {
-	i := slices.IndexFunc(s.States, func(state State) bool { return state.Fails && state.concerns(job) })
-	if i < 0 {
-		i = slices.IndexFunc(s.States, func(state State) bool { return state.Job == job })
-	}
-
-	if i < 0 {
-		return State{Name: StateOK}
-	}
-
-	return s.States[i]
-}
-
 // healthyStatus returns the status of a job that no state applies to.
 func (j ScheduledJob) healthyStatus(age Age, runs []schedule.Run) Status {
 	job := j.Job
@@ -62,7 +48,8 @@ func (j ScheduledJob) healthyStatus(age Age, runs []schedule.Run) Status {
 	case job.Waiting:
 		return Status{Mark: MarkRun, Word: "waiting", Detail: before}
 	case job.Running != nil:
-		return Status{Mark: MarkRun, Word: "running", Since: j.Schedule.runningFor(job), Detail: before}
+		elapsed := text.Span(j.Schedule.Since(job.Running.Started))
+		return Status{Mark: MarkRun, Word: "running", Since: "for " + elapsed, Detail: before}
 	case !job.Retry.IsZero():
 		detail := lastFailure(job) + "; " + j.lastSuccess(runs)
 		return Status{Mark: MarkNote, Word: "retrying", Since: text.Countdown(job.Retry, j.Schedule.At), Detail: detail}
@@ -124,10 +111,6 @@ func lastFailure(j *schedule.JobStatus) string {
 
 	why, _, _ := strings.Cut(StripColors(run.Error), "\n")
 	return cmp.Or(text.Line(why), string(run.Outcome))
-}
-
-func (s *Schedule) runningFor(j *schedule.JobStatus) string {
-	return "for " + text.Span(s.Since(j.Running.Started))
 }
 
 func (s *Schedule) ago(t time.Time) string {

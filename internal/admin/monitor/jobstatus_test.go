@@ -100,7 +100,7 @@ func TestEachJobHasOneStatus(t *testing.T) {
 		{
 			name: "foreign lock",
 			job:  schedule.JobStatus{Holder: &schedule.Holder{}},
-			want: Status{Mark: MarkBad, Word: "blocked", Detail: "another program holds its lock"},
+			want: Status{Mark: MarkBad, Word: "held by another program"},
 		},
 		{
 			name:        "no scheduler",

@@ -375,3 +375,21 @@ func TestChecksFailWhileRedisRejectsWrites(t *testing.T) {
 	code, body := s.request("GET", "http://localhost/readyz")
 	assert.Equal(t, code, http.StatusOK, body)
 }
+
+func TestPagesLeadWithTheStallRatherThanParkedKeys(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	holder, err := s.locks.Semaphore(flush.LockName("players"), 1, lockkeeper.WithTTL(time.Hour)).Try(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = holder.Release(t.Context()) }()
+
+	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
+	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"interval":1000000000}`
+	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", inAnHour+report)
+	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
+	s.redis.Do(t, "ZADD", "lockkeeper:flush:{players}:dirty", strconv.FormatInt(time.Now().Add(-time.Hour).UnixMicro(), 10), "player:1")
+	s.parkEntry("orders", "1", "")
+
+	s.open("/").requireText("<title>CATCHING UP", "<b>catching up</b>", "<b>PARKED KEYS</b>")
+	s.open("/flush/players").requireText("<title>CATCHING UP", "<b>PARKED KEYS</b>")
+}
