@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -100,7 +101,11 @@ func TestRowButtonsRunPauseAndResume(t *testing.T) {
 
 			// A reload between focusing a button and pressing it would lose the key.
 			perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(dashboard, ownSite, "/?refresh=0")))
-			pressInRow(t, tab, reportRow, "Run now")
+			pressInRow(t, tab, reportRow, "Run now...")
+			waitForText(t, tab, "Run nightly/report now?")
+			assert.Equal(t, redis.Do(t, "HGET", binarytest.JobState, "trigger"), nil, "before the confirmation")
+			assert.Equal[any](t, redis.Do(t, "LLEN", reportRunsKey), int64(0), "runs before the confirmation")
+			pressButton(t, tab, "Run now")
 			waitForText(t, tab, "report was triggered")
 			waitForStatus(t, tab, reportRow, "OK for ")
 			for _, row := range []string{reportRow, playersRow} {
@@ -108,8 +113,10 @@ func TestRowButtonsRunPauseAndResume(t *testing.T) {
 				waitUntil(t, tab, row+" takes two lines", fmt.Sprintf(`document.querySelector(%q).offsetHeight < 60`, row))
 			}
 
-			for _, row := range []string{reportRow, playersRow} {
+			for _, job := range []struct{ row, name string }{{reportRow, "nightly/report"}, {playersRow, "players"}} {
+				row := job.row
 				click(t, tab, row+" form:last-child button")
+				waitForText(t, tab, "Pause "+job.name+"?")
 				waitForText(t, tab, "until you resume the job")
 				useElement(t, tab, fmt.Sprintf(`Object.assign(document.getElementById("reason"), {value: %q})`, htmlOutput), "focus")
 				pressButton(t, tab, "Pause")
@@ -123,6 +130,14 @@ func TestRowButtonsRunPauseAndResume(t *testing.T) {
 				waitUntil(t, tab, "the page fits a phone", fitsPhone)
 
 				click(t, tab, row+" form:last-child button")
+				waitForText(t, tab, "Resume "+job.name+"?")
+				waitForText(t, tab, htmlOutput)
+				waitUntil(t, tab, "the confirmation fits a phone", fitsPhone)
+				click(t, tab, "#question a") // Back
+				waitForStatus(t, tab, row, "paused")
+
+				click(t, tab, row+" form:last-child button")
+				pressButton(t, tab, "Resume")
 				waitForStatus(t, tab, row, "OK")
 			}
 

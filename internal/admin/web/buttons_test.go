@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
@@ -81,5 +82,55 @@ func TestParkedKeysAreListedOldestFirst(t *testing.T) {
 				assert.Contains(t, page.body, want)
 			}
 		})
+	}
+}
+
+func TestRowButtonsAskBeforeTheyStartWork(t *testing.T) {
+	t.Parallel()
+	const (
+		jobState     = "lockkeeper:schedule:{nightly/report}:state"
+		flushControl = "lockkeeper:flush:{players}:control"
+	)
+
+	for _, tt := range []struct {
+		name, button string
+		nth          int
+		question     string
+		key, field   string // the hash field that the action adds or deletes
+	}{
+		{name: "run", button: "Run now", nth: 1, question: "Run nightly/report now?", key: jobState, field: "trigger"},
+		{name: "resume job", button: "Resume", nth: 1, question: "Resume nightly/report?", key: jobState, field: "pause"},
+		{name: "resume flush", button: "Resume", nth: 2, question: "Resume players?", key: flushControl, field: "pause"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, nil)
+			pause := fmt.Sprintf(`{"by":"bob","reason":"<disk>","since":%q}`, time.Now().Format(time.RFC3339))
+			s.addJob("report", "every 1h0m0s")
+			s.addScheduler(`{"label":"web-1"}`)
+			s.redis.Do(t, "HSET", jobState, "pause", pause)
+			s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
+			s.redis.Do(t, "HSET", flushControl, "pause", pause)
+			before := s.redis.Do(t, "HEXISTS", tt.key, tt.field)
+
+			confirmation := s.open("/").press(tt.button+"...", tt.nth)
+
+			confirmation.requireText("<h1>"+tt.question, "It was paused by bob", "&lt;disk&gt;")
+			assert.Equal(t, s.redis.Do(t, "HEXISTS", tt.key, tt.field), before, "before the confirmation")
+
+			done := confirmation.press(tt.button, 1)
+
+			assert.NotEqual(t, s.redis.Do(t, "HEXISTS", tt.key, tt.field), before, "after the confirmation")
+			assert.Equal(t, done.url.Path, "/")
+		})
+	}
+}
+
+func TestConfirmationOfUnknownJobHasNoButton(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+
+	for _, action := range []string{"schedules/a/jobs/b/trigger", "schedules/a/jobs/b/resume", "flush/a/resume"} {
+		assert.NotContains(t, s.open("/api/v1/"+action).requireText("not found in Redis").body, "<button>")
 	}
 }

@@ -68,6 +68,12 @@ func (s *site) addJob(name, when string) {
 	s.redis.Do(s.t, "PEXPIRE", key, jobStateTTL)
 }
 
+// addScheduler stores a heartbeat in the schedule "nightly", which stays valid for an hour.
+func (s *site) addScheduler(heartbeat string) {
+	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
+	s.redis.Do(s.t, "HSET", "lockkeeper:schedule:{nightly}:members", "a", inAnHour+" "+heartbeat)
+}
+
 // request sends an anonymous request and returns the status and body. header alternates names and values.
 func (s *site) request(method, url string, header ...string) (int, string) {
 	s.t.Helper()
