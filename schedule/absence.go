@@ -101,8 +101,8 @@ func (s *Scheduler) skipAbsentTicks(ctx context.Context, set *jobSet) error {
 			return err
 		}
 
-		isNew := found.DoneUntil == 0
-		if isNew || found.DoneUntil >= deployed.until.UnixMilli() {
+		isNew := !found.IsKnown()
+		if isNew || found.DoneUntil >= jobstore.MillisOf(deployed.until) {
 			return nil
 		}
 

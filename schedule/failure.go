@@ -31,12 +31,12 @@ type peers struct {
 // clocks are behind, because they see the tick later. The delay never exceeds half the time to the next tick or to the
 // catch-up deadline, so this scheduler can still run the tick if no peer does.
 func (f failure) headStartLeft(j *Job, run plannedRun, st jobstore.State, now time.Time, p peers) time.Duration {
-	if f.at.IsZero() || run.Kind == "" || !p.exist {
+	if f.at.IsZero() || !run.exists() || !p.exist {
 		return 0
 	}
 
 	wait := headStart
-	waited := time.UnixMicro(st.NowMicros).Sub(run.scheduled).Abs()
+	waited := st.Now.Sub(run.scheduled).Abs()
 	if run.Kind == jobstore.Tick {
 		due := j.tickAt(run.scheduled).startAt
 		wait += 2 * min(p.behind, maxEarly)

@@ -47,13 +47,12 @@ func (r *runner) alive() jobstore.Alive {
 
 // watch reports the job's last run if it is lost, and returns when to check again.
 func (r *runner) watch(ctx context.Context, run plannedRun) (time.Duration, error) {
-	var none jobstore.Attempt
 	switch {
-	case run.unsettled != none && run.watchIn > 0:
+	case !run.unsettled.IsZero() && run.watchIn > 0:
 		return run.watchIn, nil
-	case run.unsettled != none:
+	case !run.unsettled.IsZero():
 		return r.watchLock(ctx, r)
-	case run.unsettledFormer != none:
+	case !run.unsettledFormer.IsZero():
 		return r.watchLock(ctx, r.former)
 	}
 
@@ -113,7 +112,7 @@ func (r *runner) awaitsLateReports(run plannedRun) bool {
 	}
 
 	wasDueBeforeOutage := run.Kind == jobstore.Tick && now.Sub(run.startAt) > time.Since(r.store.LastOutage().Began)+lostRaceDelay
-	return wasDueBeforeOutage || run.isForgotten || run.unsettled != jobstore.Attempt{}
+	return wasDueBeforeOutage || run.isForgotten || !run.unsettled.IsZero()
 }
 
 // reportLoss logs an unsettled run and calls Job.Ended, unless another scheduler does. The caller must hold the lock of
@@ -125,7 +124,7 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 		return err
 	}
 
-	if lost == (jobstore.Attempt{}) {
+	if lost.IsZero() {
 		return nil
 	}
 

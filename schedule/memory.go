@@ -13,10 +13,10 @@ import (
 // snapshot. It is safe for concurrent use.
 type memory struct {
 	mu          sync.Mutex
-	known       jobstore.Known
+	known       jobstore.Known   // sent with every join; its last done tick never moves back
 	reported    jobstore.Attempt // the last attempt that was reported as lost
-	lastClaimed int64            // see jobstore.State
-	lastMissed  int64            // see jobstore.State
+	lastClaimed jobstore.Millis  // the highest State.LastClaimed seen
+	lastMissed  jobstore.Millis  // the highest State.LastMissed seen or recorded
 	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run
 
 	// completed has the final outcomes seen in Redis, from the latest tick on. A triggered run doesn't advance the
@@ -35,7 +35,9 @@ const maxCompleted = 100
 
 // learn records a state read from Redis.
 func (m *memory) learn(st jobstore.State) {
-	if st.DoneUntil != st.Created || st.NowMicros/1000-st.Created >= recoveryWindow.Milliseconds() { // else another scheduler may still know a later tick
+	// A job that looks new may be one that Redis has lost, so its DoneUntil is only provisional.
+	othersMayKnowLaterTick := st.DoneUntil == st.Created && st.Age(st.Created) < recoveryWindow
+	if !othersMayKnowLaterTick {
 		m.learnTick(st.DoneUntil, st.ZonedTick)
 	}
 
@@ -43,13 +45,9 @@ func (m *memory) learn(st jobstore.State) {
 	defer m.mu.Unlock()
 
 	m.known.Started = st.Started
+	m.known.Running = runWorthRestoring(st)
 	m.known.CanceledTrigger = max(m.known.CanceledTrigger, st.CanceledTrigger)
 	m.reported = cmp.Or(st.Reported, m.reported)
-	m.known.Running = nil
-	if run := st.Running; run != nil && run.Kind == jobstore.Tick && run.Number <= st.DoneUntil && st.NowMicros/1000-st.Started >= watchAfter.Milliseconds() {
-		m.known.Running = run // a more recent run will probably end before Redis loses it
-	}
-
 	if st.PauseChange.IsAfter(m.known.PauseChange) {
 		m.known.PauseChange = st.PauseChange
 	}
@@ -59,14 +57,27 @@ func (m *memory) learn(st jobstore.State) {
 		last = st.Ended
 	}
 
-	if !isUnfinished && last.Kind != "" && (last.Kind == jobstore.Trigger || last.Number <= st.DoneUntil) {
+	isTrigger := last.Kind == jobstore.Trigger
+	if isTrigger {
+		m.known.ClaimedTrigger = last.Number
+	}
+
+	cannotRunAgain := isTrigger || st.IsDoneTick(last.RunName)
+	if !isUnfinished && cannotRunAgain {
 		m.addCompleted(completedRun{Attempt: last, outcome: st.Outcome})
 	}
 
 	m.lastClaimed = max(m.lastClaimed, st.LastClaimed)
-	if last.Kind == jobstore.Trigger {
-		m.known.ClaimedTrigger = last.Number
+}
+
+// runWorthRestoring returns the run in progress if its tick is already done, so that nobody would repeat it. It returns
+// nil for a run that has only just started, which will probably end before Redis can lose it.
+func runWorthRestoring(st jobstore.State) *jobstore.Run {
+	if st.Running == nil || !st.IsDoneTick(st.Running.RunName) || st.Age(st.Started) < watchAfter {
+		return nil
 	}
+
+	return st.Running
 }
 
 // addCompleted remembers a run's outcome. The caller must hold m.mu.
@@ -76,8 +87,9 @@ func (m *memory) addCompleted(run completedRun) {
 		return
 	}
 
+	isLatestTick := run.Kind == jobstore.Tick && run.TickMillis() >= m.lastClaimed
 	switch {
-	case run.Kind == jobstore.Tick && run.Number >= m.lastClaimed: // restoring this tick discards any earlier run
+	case isLatestTick: // restoring this tick discards any earlier run
 		m.completed = nil
 	case len(m.completed) == maxCompleted:
 		m.completed = slices.Delete(m.completed, 0, 1)
@@ -92,9 +104,9 @@ func (m *memory) findCompleted(name jobstore.RunName) int {
 }
 
 // learnTick records that all ticks up to last are done. It ignores a zonedTick that belongs to another tick.
-func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
-	if zonedTick.Last != last {
-		zonedTick = cron.ZonedTick{Last: last, Tick: last}
+func (m *memory) learnTick(last jobstore.Millis, zonedTick cron.ZonedTick) {
+	if jobstore.Millis(zonedTick.Last) != last {
+		zonedTick = withoutZone(last)
 	}
 
 	m.mu.Lock()
@@ -105,8 +117,13 @@ func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
 	}
 }
 
+// withoutZone returns a ZonedTick for a tick whose local time is unknown.
+func withoutZone(tick jobstore.Millis) cron.ZonedTick {
+	return cron.ZonedTick{Last: int64(tick), Tick: int64(tick)}
+}
+
 // learnStart records when the last attempt started.
-func (m *memory) learnStart(started int64) {
+func (m *memory) learnStart(started jobstore.Millis) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -114,7 +131,7 @@ func (m *memory) learnStart(started int64) {
 }
 
 // learnMissed records a tick that missed its deadline, and returns the latest such tick.
-func (m *memory) learnMissed(tick int64) int64 {
+func (m *memory) learnMissed(tick jobstore.Millis) jobstore.Millis {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -125,7 +142,7 @@ func (m *memory) learnMissed(tick int64) int64 {
 // learnDone records that a run must not start again.
 func (m *memory) learnDone(run jobstore.RunName, zonedTick cron.ZonedTick) {
 	if run.Kind == jobstore.Tick {
-		m.learnTick(max(run.Number, zonedTick.Last), zonedTick)
+		m.learnTick(max(run.TickMillis(), jobstore.Millis(zonedTick.Last)), zonedTick)
 		return
 	}
 
@@ -145,11 +162,15 @@ func (m *memory) learnEnd(end jobstore.Finish) {
 	defer m.mu.Unlock()
 
 	m.ownEnd = end
-	if m.known.Done.Last == 0 && end.Kind == jobstore.Tick { // an empty Redis would treat the job as new, and skip this tick
-		m.known.Done = cron.ZonedTick{Last: end.Number - 1, Tick: end.Number - 1}
+
+	// Without a done tick to restore, an empty Redis would treat the job as new, and skip this tick.
+	knowsDoneTick := m.known.Done.Last != 0
+	if !knowsDoneTick && end.Kind == jobstore.Tick {
+		m.known.Done = withoutZone(end.TickMillis() - 1)
 	}
 }
 
+// recall returns what a join needs to restore the job.
 func (m *memory) recall() jobstore.Known {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -163,21 +184,39 @@ func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing b
 	defer m.mu.Unlock()
 
 	last, isUnfinished := st.Unfinished()
-	i := m.findCompleted(last.RunName)
-	hasCompleted := i >= 0 && last.Fence <= m.completed[i].Fence // a later attempt is a rerun, which may be in progress
-	switch {
-	case isUnfinished && last == m.ownEnd.Attempt:
-		return m.ownEnd, st.Running != nil || m.ownEnd.IsDone
-	case isUnfinished && hasCompleted && m.completed[i].outcome != "":
-		end = jobstore.Finish{Attempt: last, Outcome: m.completed[i].outcome, IsDone: true}
-		if Outcome(end.Outcome) != OK {
+	if isUnfinished && last == m.ownEnd.Attempt {
+		// A run that was left for the next leader is meant to stay unfinished, but it must not look like it is running.
+		return m.ownEnd, m.ownEnd.IsDone || st.Running != nil
+	}
+
+	if outcome := m.outcomeOf(last); isUnfinished && outcome != "" {
+		end = jobstore.Finish{Attempt: last, Outcome: outcome, IsDone: true}
+		if Outcome(outcome) != OK {
 			end.Error = "Redis has lost the reason; it is in the log of the process"
 		}
 
 		return end, true
 	}
 
-	return m.ownEnd, st.Running == nil && st.DoneUntil > 0 && !m.ownEnd.IsDone && m.ownEnd.Number > max(st.DoneUntil, st.LastClaimed)
+	// Redis may also have lost every trace of a tick that this scheduler left for the next leader.
+	isIdle := st.IsKnown() && st.Running == nil
+	lacksOwnOpenTick := !m.ownEnd.IsDone && m.ownEnd.TickMillis() > st.LatestTick()
+	return m.ownEnd, isIdle && lacksOwnOpenTick
+}
+
+// outcomeOf returns the final outcome of an attempt's run, or "" if it is unknown. The caller must hold m.mu.
+func (m *memory) outcomeOf(a jobstore.Attempt) string {
+	i := m.findCompleted(a.RunName)
+	if i < 0 {
+		return ""
+	}
+
+	isRerun := a.Fence > m.completed[i].Fence
+	if isRerun { // it may still be in progress
+		return ""
+	}
+
+	return m.completed[i].outcome
 }
 
 // lacksClaimedTick reports whether Redis has lost the claim of an unfinished tick.
@@ -185,7 +224,7 @@ func (m *memory) lacksClaimedTick(st jobstore.State) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	return m.lastClaimed > max(st.DoneUntil, st.LastClaimed)
+	return m.lastClaimed > st.LatestTick()
 }
 
 // isSettled reports whether Redis once had the final outcome of an attempt, or the report of its loss.

@@ -61,8 +61,8 @@ type neighbor struct {
 // An otherJob is a job that this scheduler knows only from Redis.
 type otherJob struct {
 	when        string
-	lastClaimed int64         // see jobstore.State
-	interval    time.Duration // zero if unknown
+	lastClaimed jobstore.Millis // see jobstore.State
+	interval    time.Duration   // zero if unknown
 }
 
 func (s *Scheduler) readNeighbors(ctx context.Context, own *jobSet, roster jobstore.Roster, lists map[string]jobstore.JobList) ([]neighbor, error) {
@@ -105,8 +105,8 @@ func (s *Scheduler) readNeighbors(ctx context.Context, own *jobSet, roster jobst
 // shares no jobs with this scheduler, unless one of its jobs could be this one after an edit: a job with the same
 // scheduled times, or one that has run since and is at most four times as frequent.
 func (n neighbor) mayReplace(j *Job, st jobstore.State, lastSeen time.Time) bool {
-	created := time.UnixMilli(st.Created)
-	coexistedForTwoTicks := !j.lastButOne(laterOf(n.loaded, time.UnixMilli(st.Since)), lastSeen).IsZero()
+	created := st.Created.Time()
+	coexistedForTwoTicks := !j.lastButOne(laterOf(n.loaded, st.Since.Time()), lastSeen).IsZero()
 	if n.names[j.Name] || coexistedForTwoTicks {
 		return false
 	}

@@ -24,8 +24,8 @@ var errDormant = errors.New("schedule: the job has no more ticks")
 
 // A oneOff is the time of a single tick.
 type oneOff struct {
-	unixMilli int64
-	zone      *time.Location // only for display; String omits it, so that the instant alone identifies the tick
+	at   jobstore.Millis
+	zone *time.Location // only for display; String omits it, so that the instant alone identifies the tick
 }
 
 // At returns a [When] with a single tick at t, truncated to the millisecond. All schedulers must use the same t, so
@@ -38,7 +38,7 @@ type oneOff struct {
 //
 // Monitoring shows the time in t's location, if that is from the time zone database.
 func At(t time.Time) When {
-	return oneOff{unixMilli: t.UnixMilli(), zone: displayZone(t.Location().String())}
+	return oneOff{at: jobstore.MillisOf(t), zone: displayZone(t.Location().String())}
 }
 
 // displayZone returns the named time zone, or UTC if it is unknown or varies between hosts.
@@ -51,7 +51,7 @@ func displayZone(name string) *time.Location {
 	return zone
 }
 
-func (o oneOff) time() time.Time { return time.UnixMilli(o.unixMilli).UTC() }
+func (o oneOff) time() time.Time { return o.at.Time().UTC() }
 
 func (o oneOff) Next(after time.Time) time.Time {
 	if after.Before(o.time()) {
@@ -65,7 +65,7 @@ func (o oneOff) String() string { return "at " + o.time().Format(time.RFC3339Nan
 
 func (o oneOff) check(j *Job) error {
 	switch {
-	case o.unixMilli <= 0 || o.time().Year() > maxYear:
+	case o.at <= 0 || o.time().Year() > maxYear:
 		return fmt.Errorf("%s: must be after the Unix epoch, and before the year 10000", o)
 	case j.Jitter > 0:
 		return errors.New("a one-off job can't have jitter")
@@ -106,8 +106,7 @@ func (o oneOff) inReportedZone(job string, schedulers []jobstore.SchedulerInfo) 
 // isDormant reports whether a one-off job with this plan has nothing left to run or report, unless it is triggered.
 // Such a job needs no leader and few polls.
 func (j *Job) isDormant(run plannedRun, st jobstore.State, now time.Time) bool {
-	var none jobstore.Attempt
-	if !j.isOneOff() || run.Kind != "" || run.unsettled != none || run.unsettledFormer != none {
+	if !j.isOneOff() || run.exists() || !run.unsettled.IsZero() || !run.unsettledFormer.IsZero() {
 		return false
 	}
 
@@ -116,9 +115,9 @@ func (j *Job) isDormant(run plannedRun, st jobstore.State, now time.Time) bool {
 
 // hasRun reports whether the tick has started, or a triggered run has started since its time.
 func (o oneOff) hasRun(st jobstore.State) bool {
-	at := o.unixMilli
-	isTickDone := st.DoneUntil == at && st.Since != at // unlike LastClaimed, this survives data loss and a rename
-	return isTickDone || st.LastClaimed >= at || st.Started >= at
+	// Unlike LastClaimed, a done tick survives data loss and a rename.
+	isTickDone := st.DoneUntil == o.at && st.Since != o.at
+	return isTickDone || st.LastClaimed >= o.at || st.Started >= o.at
 }
 
 // describe sets the fields that are specific to a one-off job, in a status that is otherwise complete.
@@ -128,22 +127,21 @@ func (o oneOff) describe(s *JobStatus, st jobstore.State) {
 		s.At = o.time()
 	}
 
-	if st.DoneUntil == 0 || s.Current() != nil {
+	if !st.IsKnown() || s.Current() != nil {
 		return
 	}
 
-	at := o.unixMilli
 	switch {
 	case !s.Next.IsZero():
-		if time.UnixMicro(st.NowMicros).Sub(s.At) > oneOffLateAfter {
+		if st.Now.Sub(s.At) > oneOffLateAfter {
 			s.Due = o.time()
 		}
 	case o.hasRun(st):
 		s.Done = true
 	case st.Paused != nil:
-	case st.Created > 0 && st.Created < at:
+	case st.Created > 0 && st.Created < o.at:
 		s.Missed = o.time()
 	default:
-		s.Missed = time.UnixMilli(max(at, st.DoneUntil)).UTC()
+		s.Missed = max(o.at, st.DoneUntil).Time().UTC()
 	}
 }

@@ -33,9 +33,9 @@ func (j *Job) missOf(run plannedRun, st, former jobstore.State) missState {
 		return missNone
 	}
 
-	isRecorded := st.LastMissed == o.unixMilli
+	isRecorded := st.LastMissed == o.at
 	isPending := run.missed.after.Before(o.time())
-	isRecovering := time.UnixMicro(st.NowMicros).Sub(time.UnixMilli(st.Restored)).Abs() < recoveryWindow
+	isRecovering := st.Now.Sub(st.Restored.Time()).Abs() < recoveryWindow
 	switch {
 	case isRecorded && !isRecovering:
 		return missConfirmed
@@ -98,7 +98,7 @@ func (r *runner) reportMissed(leaseCtx context.Context, lease *lockkeeper.Lease)
 	}
 
 	o := r.When.(oneOff)
-	reported := o.unixMilli + 1
+	reported := o.at + 1
 	r.memory.learnMissed(reported) // if a request below fails, the next poll stores it
 
 	ctx := context.WithoutCancel(leaseCtx)
@@ -113,7 +113,7 @@ func (r *runner) reportMissed(leaseCtx context.Context, lease *lockkeeper.Lease)
 }
 
 // storeMissed records a missed tick under this runner's name, if Redis knows that name.
-func (r *runner) storeMissed(ctx context.Context, tick int64) error {
+func (r *runner) storeMissed(ctx context.Context, tick jobstore.Millis) error {
 	found, err := r.inspect(ctx, 1, 0)
 	if err != nil {
 		return err

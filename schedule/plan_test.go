@@ -51,9 +51,9 @@ func TestNextRunFollowsFromStateAndTime(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			now := at(tt.now)
 			redisNow := at(cmp.Or(tt.redisNow, tt.now)).Truncate(time.Millisecond)
-			state := jobstore.State{DoneUntil: at(tt.done).UnixMilli(), NowMicros: redisNow.UnixMicro()}
+			state := jobstore.State{DoneUntil: jobstore.MillisOf(at(tt.done)), Now: redisNow}
 			if tt.started != 0 {
-				state.Started = at(tt.started).UnixMilli()
+				state.Started = jobstore.MillisOf(at(tt.started))
 			}
 
 			run := tt.job.next(state, now)

@@ -150,7 +150,7 @@ func (r *runner) isDue(st jobstore.State) bool {
 
 // isDueAndSettled is like isDue, but returns false while the previous run is in progress or its loss is unreported.
 func (r *runner) isDueAndSettled(st jobstore.State) bool {
-	return r.isDue(st) && r.unsettled(st, r.cfg.Now()) == jobstore.Attempt{}
+	return r.isDue(st) && r.unsettled(st, r.cfg.Now()).IsZero()
 }
 
 // bindSlot returns a context that is also canceled if the runner's slot is lost. Until unbind is called, the slot has
@@ -195,11 +195,11 @@ func (set *jobSet) semaphoreJobs() map[string]jobstore.SemaphoreJob {
 // wait, so this relies on the settings that the schedulers report.
 func (j *Job) isWaitingForSlot(s *JobStatus, st jobstore.State, schedulers []jobstore.SchedulerInfo) bool {
 	hasForeignLock := s.Holder != nil && s.Holder.Fence == 0
-	if !j.hasSemaphore() || s.Running != nil || hasForeignLock || st.DoneUntil == 0 {
+	if !j.hasSemaphore() || s.Running != nil || hasForeignLock || !st.IsKnown() {
 		return false
 	}
 
-	now := time.UnixMicro(st.NowMicros)
+	now := st.Now
 	if !s.Retry.IsZero() {
 		return s.Retry.Before(now)
 	}

@@ -196,7 +196,7 @@ func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
 				_, err = runner.claim(ctx, lease, &run)
 				require.NoError(t, err)
 			}
-			isRecorded, err := runner.store.RecordMissed(ctx, runner.Name, run.Number, seen)
+			isRecorded, err := runner.store.RecordMissed(ctx, runner.Name, run.TickMillis(), seen)
 			require.NoError(t, err)
 			isClaimed, err := runner.claim(ctx, lease, &run) // idempotent
 			require.NoError(t, err)
@@ -210,7 +210,7 @@ func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
 func TestFastClockDoesNotSkipTickForOtherSchedulers(t *testing.T) {
 	tick := time.Date(2000, 1, 1, 0, 1, 0, 0, time.UTC)
 	job := Job{When: Every(time.Minute), CatchUp: CatchUpNone}
-	state := jobstore.State{DoneUntil: tick.Add(-time.Minute).UnixMilli(), NowMicros: tick.Add(-time.Second).UnixMicro()}
+	state := jobstore.State{DoneUntil: jobstore.MillisOf(tick.Add(-time.Minute)), Now: tick.Add(-time.Second)}
 
 	run := job.next(state, tick.Add(6*time.Second))
 

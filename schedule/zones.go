@@ -133,7 +133,7 @@ func nextDisagreement(now time.Time, views []*view) []Instant {
 func lastDisagreement(st jobstore.State, ranBy string, views []*view) []Instant {
 	for _, v := range views {
 		due, isOther := v.cron.OtherInstant(st.ZonedTick)
-		if !isOther || st.ZonedTick.Last != st.DoneUntil {
+		if !isOther || !st.IsZonedTickCurrent() {
 			continue
 		}
 
@@ -158,7 +158,7 @@ func (r *runner) nextTick(now time.Time, views []*view, st jobstore.State) (next
 	}
 
 	for _, j := range jobs {
-		if run := j.next(st, now); run.Kind != "" && (next.IsZero() || run.scheduled.Before(next)) {
+		if run := j.next(st, now); run.exists() && (next.IsZero() || run.scheduled.Before(next)) {
 			next = run.scheduled
 		}
 	}

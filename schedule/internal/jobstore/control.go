@@ -76,8 +76,8 @@ func (s *Store) SkipTicks(ctx context.Context, job string, until time.Time) erro
 
 // RecordMissed keeps all ticks up to the given one from starting. It returns false, and records nothing, if a run has
 // started since seen was read.
-func (s *Store) RecordMissed(ctx context.Context, job string, tick int64, seen State) (bool, error) {
-	reply, err := s.eval(ctx, missScript, []string{s.Keys(job).State}, digits(tick), digits(seen.Started))
+func (s *Store) RecordMissed(ctx context.Context, job string, tick Millis, seen State) (bool, error) {
+	reply, err := s.eval(ctx, missScript, []string{s.Keys(job).State}, tick.arg(), seen.Started.arg())
 	return number(reply) == 1, err
 }
 

@@ -68,7 +68,7 @@ func (s *Store) Inspect(ctx context.Context, job string, limit, offset int) (fou
 	}
 
 	if left := number(ttl); left > 0 {
-		found.Seen = time.UnixMicro(found.NowMicros).Add(time.Duration(left)*time.Millisecond - stateTTL).UTC()
+		found.Seen = found.Now.Add(time.Duration(left)*time.Millisecond - stateTTL).UTC()
 	}
 
 	return found, nil

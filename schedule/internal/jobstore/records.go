@@ -33,11 +33,23 @@ func (n RunName) Scheduled() time.Time {
 	return time.UnixMilli(n.Number).UTC()
 }
 
+// TickMillis returns the time of a tick, or zero for any other run.
+func (n RunName) TickMillis() Millis {
+	if n.Kind != Tick {
+		return 0
+	}
+
+	return Millis(n.Number)
+}
+
 // An Attempt identifies one attempt of a run. The zero value means no attempt.
 type Attempt struct {
 	Fence lockkeeper.Fence // the fencing token with which it was claimed
 	RunName
 }
+
+// IsZero reports whether a stands for no attempt.
+func (a Attempt) IsZero() bool { return a == Attempt{} }
 
 // parseAttempt parses the prefix FENCE KIND NUMBER.
 func parseAttempt(text string) Attempt {
@@ -47,15 +59,6 @@ func parseAttempt(text string) Attempt {
 	}
 
 	return Attempt{lockkeeper.Fence(number(part[0])), RunName{Kind(part[1]), number(part[2])}}
-}
-
-// tick returns the attempt's tick in ms, or 0.
-func (a Attempt) tick() int64 {
-	if a.Kind != Tick {
-		return 0
-	}
-
-	return a.Number
 }
 
 // A Run is an attempt in progress, or in the history.

@@ -8,20 +8,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
-// State is a job's parsed state hash. Integer times are Unix milliseconds, except for NowMicros.
+// State is a job's parsed state hash.
 type State struct {
-	NowMicros   int64          // when the state was read, on the Redis clock
-	DoneUntil   int64          // all ticks up to this time are done; 0 if Redis doesn't know the job
-	ZonedTick   cron.ZonedTick // the last done tick, if the job has a time zone
-	LastClaimed int64          // the latest tick that a scheduler has claimed
-	LastMissed  int64          // the latest tick that was skipped because it missed its catch-up deadline
 	When        string
+	DoneUntil   Millis         // all ticks up to this time are done; see IsKnown
+	ZonedTick   cron.ZonedTick // the last done tick, if the job has a time zone; see IsZonedTickCurrent
+	LastClaimed Millis         // the latest tick that a scheduler has claimed
+	LastMissed  Millis         // the latest tick that was skipped because it missed its catch-up deadline
 
 	// These times are on the Redis clock.
-	Started  int64 // when the last attempt started
-	Created  int64 // when a scheduler first registered the job
-	Since    int64 // when the job was created, rescheduled, resumed or added back
-	Restored int64 // when a scheduler restored the job after Redis had lost it
+	Now      time.Time // when the state was read, to the microsecond
+	Started  Millis    // when the last attempt started
+	Created  Millis    // when a scheduler first registered the job
+	Since    Millis    // when the job was created, rescheduled, resumed or added back
+	Restored Millis    // when a scheduler restored the job after Redis had lost it
 
 	Paused    *Pause
 	Request   *Request
@@ -37,7 +37,7 @@ type State struct {
 	// BeforeJoin has the values that this Join found. It overwrites them if the job was rescheduled.
 	BeforeJoin struct {
 		When string
-		Last int64
+		Last Millis
 	}
 
 	Ended    Attempt // the last attempt whose end is recorded
@@ -51,6 +51,25 @@ type State struct {
 	stopped     RunName // the run that stop is about
 	output      string  // ID ABSENCE of the last attempt that has ended
 }
+
+// IsKnown reports whether a scheduler has registered the job in Redis.
+func (st *State) IsKnown() bool { return st.DoneUntil != 0 }
+
+// Age returns how long before the state was read t was, in whole milliseconds. It is negative if t was yet to come, as
+// after the Redis clock is set back.
+func (st *State) Age(t Millis) time.Duration { return MillisOf(st.Now).Sub(t) }
+
+// IsDoneTick reports whether run is a tick that counts as done.
+func (st *State) IsDoneTick(run RunName) bool {
+	return run.Kind == Tick && run.TickMillis() <= st.DoneUntil
+}
+
+// LatestTick returns the latest tick that is done or claimed.
+func (st *State) LatestTick() Millis { return max(st.DoneUntil, st.LastClaimed) }
+
+// IsZonedTickCurrent reports whether ZonedTick belongs to DoneUntil. Older releases and skipped ticks advance only
+// DoneUntil.
+func (st *State) IsZonedTickCurrent() bool { return Millis(st.ZonedTick.Last) == st.DoneUntil }
 
 // A PauseChange is a job's latest pause or resume. It holds the raw hash fields, so that Join can restore them.
 type PauseChange struct{ field, pause string }
@@ -68,7 +87,7 @@ func (s PauseChange) IsPause() bool { return strings.HasSuffix(s.field, " paused
 // WasResumed reports whether Since is the end of a pause.
 func (st *State) WasResumed() bool {
 	micros, isResume := strings.CutSuffix(st.PauseChange.field, " resumed")
-	return isResume && number(micros)/1000 == st.Since
+	return isResume && Millis(number(micros)/1000) == st.Since
 }
 
 // A Retry holds a failed attempt's fencing token, and the time of the next attempt.
@@ -83,7 +102,7 @@ func (st *State) Unfinished() (a Attempt, found bool) {
 	switch {
 	case st.Running != nil:
 		return st.Running.Attempt, true
-	case st.Ended != Attempt{} && (st.Retry.Fence == st.Ended.Fence || st.interrupted == st.Ended):
+	case !st.Ended.IsZero() && (st.Retry.Fence == st.Ended.Fence || st.interrupted == st.Ended):
 		return st.Ended, true
 	}
 
@@ -97,7 +116,7 @@ func (st *State) IsRunAlive() bool {
 		return false
 	}
 
-	left := time.Duration(number(until)-st.NowMicros/1000) * time.Millisecond
+	left := Millis(number(until)).Sub(MillisOf(st.Now))
 	return left > 0 && left <= maxAlive // more means that the Redis clock was set back
 }
 
@@ -125,16 +144,16 @@ func parseState(now, fields any) State {
 	}
 
 	st := State{
-		NowMicros:   number(now),
-		DoneUntil:   number(m["last"]),
+		Now:         time.UnixMicro(number(now)),
+		DoneUntil:   Millis(number(m["last"])),
 		ZonedTick:   cron.ParseZonedTick(m["local"]),
-		LastClaimed: max(parseAttempt(m["run"]).tick(), parseAttempt(m["ended"]).tick()),
-		LastMissed:  number(m["missed"]),
+		LastClaimed: max(parseAttempt(m["run"]).TickMillis(), parseAttempt(m["ended"]).TickMillis()),
+		LastMissed:  Millis(number(m["missed"])),
 		When:        m["when"],
-		Started:     number(m["started"]),
-		Created:     number(m["new"]),
-		Since:       number(m["since"]),
-		Restored:    number(m["back"]),
+		Started:     Millis(number(m["started"])),
+		Created:     Millis(number(m["new"])),
+		Since:       Millis(number(m["since"])),
+		Restored:    Millis(number(m["back"])),
 		Stoppable:   lockkeeper.Fence(number(m["stoppable"])),
 		PauseChange: PauseChange{m["switched"], m["pause"]},
 		Ended:       parseAttempt(m["ended"]),
