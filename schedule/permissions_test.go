@@ -132,9 +132,9 @@ func TestSchedulerNeedsEachDocumentedPermission(t *testing.T) {
 					_, nextErr := runner.next(ctx)
 					// An unfinished run makes the next claim use all its commands.
 					server.Do(t, "HSET", reportStateKey, "last", "1", "run", "1 tick 2 3 a", "started", "1")
-					run := plannedTick(10)
-					_, claimErr := runner.claim(ctx, lease, run)
-					finishErr := runner.finish(ctx, run, OK, nil, noRetry)
+					execution := runner.newExecution(plannedTick(10), lease)
+					_, claimErr := execution.claim(ctx)
+					finishErr := execution.finish(ctx, OK, nil, noRetry)
 					_, statusErr := scheduler.Status(ctx)
 					return errors.Join(nextErr, claimErr, finishErr, statusErr)
 				})

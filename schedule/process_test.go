@@ -300,7 +300,6 @@ func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(
 func doNothing(context.Context, Tick) error { return nil }
 
 // plannedTick returns the run for a scheduled time.
-func plannedTick(unixMilli int64) *plannedRun {
-	run := newPlannedRun(jobstore.RunName{Kind: jobstore.Tick, Number: unixMilli}, time.Time{}, time.Time{})
-	return &run
+func plannedTick(unixMilli int64) plannedRun {
+	return newPlannedRun(jobstore.RunName{Kind: jobstore.Tick, Number: unixMilli}, time.Time{}, time.Time{})
 }

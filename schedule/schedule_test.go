@@ -541,7 +541,7 @@ func TestOnlyLockHolderClaimsTicksOnceAndInOrder(t *testing.T) {
 			t.Helper()
 			lease, err := runner.lock.Try(t.Context())
 			require.NoError(t, err)
-			isClaimed, err := runner.claim(t.Context(), lease, plannedTick(tick))
+			isClaimed, err := runner.newExecution(plannedTick(tick), lease).claim(t.Context())
 			assert.NoError(t, err)
 			assert.NoError(t, lease.Release(t.Context()))
 			return isClaimed
@@ -555,7 +555,7 @@ func TestOnlyLockHolderClaimsTicksOnceAndInOrder(t *testing.T) {
 		lease, err := runner.lock.Try(t.Context())
 		require.NoError(t, err)
 		server.Del(runner.store.Keys("report").Lock)
-		isClaimed, err := runner.claim(t.Context(), lease, plannedTick(40))
+		isClaimed, err := runner.newExecution(plannedTick(40), lease).claim(t.Context())
 		assert.False(t, isClaimed, "a later tick without the lock")
 		assert.ErrorIs(t, err, lockkeeper.ErrLost)
 		_ = lease.Release(t.Context())

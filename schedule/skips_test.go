@@ -193,12 +193,12 @@ func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
 			require.NoError(t, err)
 
 			if isClaimFirst {
-				_, err = runner.claim(ctx, lease, &run)
+				_, err = runner.newExecution(run, lease).claim(ctx)
 				require.NoError(t, err)
 			}
 			isRecorded, err := runner.store.RecordMissed(ctx, runner.Name, run.TickMillis(), seen)
 			require.NoError(t, err)
-			isClaimed, err := runner.claim(ctx, lease, &run) // idempotent
+			isClaimed, err := runner.newExecution(run, lease).claim(ctx) // idempotent
 			require.NoError(t, err)
 
 			assert.Equal(t, isRecorded, !isClaimFirst)

@@ -293,11 +293,12 @@ func runNextTick(t *testing.T, p *process) time.Time {
 	lease, err := runner.lock.Try(t.Context())
 	require.NoError(t, err)
 
-	isClaimed, err := runner.claim(t.Context(), lease, &run)
+	execution := runner.newExecution(run, lease)
+	isClaimed, err := execution.claim(t.Context())
 	require.NoError(t, err)
 	require.True(t, isClaimed, "a due tick must be granted", run.scheduled)
 
-	require.NoError(t, runner.finish(t.Context(), &run, OK, nil, noRetry))
+	require.NoError(t, execution.finish(t.Context(), OK, nil, noRetry))
 	require.NoError(t, lease.Release(t.Context()))
 	return time.UnixMilli(run.Number).UTC()
 }
