@@ -35,11 +35,10 @@ func (r *runner) isAble() bool {
 		return why == ""
 	}
 
-	log := r.cfg.Logger.With("schedule", r.cfg.Name, "job", r.Name)
 	if why == "" {
-		log.Info("this host can now run a job")
+		r.log.Info("this host can now run a job")
 	} else {
-		log.Warn("this host can't run a job and leaves it to others", "error", why)
+		r.log.Warn("this host can't run a job and leaves it to others", "error", why)
 	}
 
 	nudge(r.heartbeatNow) // report it to the other schedulers

@@ -111,7 +111,8 @@ func (r *runner) awaitsLateReports(run plannedRun) bool {
 		return false
 	}
 
-	wasDueBeforeOutage := run.Kind == jobstore.Tick && now.Sub(run.startAt) > time.Since(r.store.LastOutage().Began)+lostRaceDelay
+	sinceOutage := time.Since(r.store.LastOutage().Began)
+	wasDueBeforeOutage := run.Kind == jobstore.Tick && now.Sub(run.startAt) > sinceOutage+lostRaceDelay
 	return wasDueBeforeOutage || run.isForgotten || !run.unsettled.IsZero()
 }
 
@@ -128,7 +129,8 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 		return nil
 	}
 
-	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this scheduler has the outcome that Redis is missing
+	// This scheduler may have the outcome that Redis is missing.
+	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone {
 		_, err := r.store.Finish(ctx, named.Name, end)
 		return err
 	}
@@ -141,7 +143,8 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 		return nil
 	}
 
-	wasSettled := named.memory.isSettled(lost) // before the request, or a concurrent refresh could learn of our own report
+	// Check this before the request, or a concurrent refresh could learn of our own report.
+	wasSettled := named.memory.isSettled(lost)
 	if !r.isChosenToReport(ctx, named, lost) || wasSettled {
 		return nil
 	}
@@ -159,8 +162,14 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 	}
 
 	attempts, outcome, problem := describeLoss(found, lost)
-	r.cfg.Logger.Error("a run was lost and will not be rerun", "schedule", r.cfg.Name, "job", r.Name, "scheduled", lost.Scheduled(), "error", problem)
-	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease}
+	r.log.Error("a run was lost and will not be rerun", "scheduled", lost.Scheduled(), "error", problem)
+	t := Tick{
+		Job:       r.Name,
+		Scheduled: lost.Scheduled(),
+		Triggered: lost.Kind == jobstore.Trigger,
+		Attempt:   attempts,
+		Lease:     lease,
+	}
 	r.releaseSlot(ctx) // a blocked callback must not delay other jobs
 	r.callEnded(t, outcome, notRepeatedError{problem})
 	return nil

@@ -92,7 +92,7 @@ func (r *runner) checkMissed(ctx context.Context, run plannedRun) error {
 
 // reportMissed calls Job.Ended, unless another scheduler has. The caller must hold the locks of the job's names.
 func (r *runner) reportMissed(leaseCtx context.Context, lease *lockkeeper.Lease) error {
-	run, err := r.next(leaseCtx)
+	run, err := r.readPlan(leaseCtx)
 	if err != nil || run.miss != missConfirmed {
 		return err
 	}
@@ -107,7 +107,7 @@ func (r *runner) reportMissed(leaseCtx context.Context, lease *lockkeeper.Lease)
 		err = errors.Join(err, r.former.storeMissed(ctx, reported))
 	}
 
-	r.cfg.Logger.Error("a one-off job has missed its time", "schedule", r.cfg.Name, "job", r.Name, "scheduled", o.time())
+	r.log.Error("a one-off job has missed its time", "scheduled", o.time())
 	r.callEnded(Tick{Job: r.Name, Scheduled: o.time(), Lease: lease}, Lost, notRepeatedError{errMissed})
 	return err
 }

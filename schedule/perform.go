@@ -171,7 +171,7 @@ func (r *runner) call(ctx context.Context, t Tick, done chan<- error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
-			r.cfg.Logger.Error("a job has panicked", "schedule", r.cfg.Name, "job", r.Name, "panic", p, "stack", string(debug.Stack()))
+			r.log.Error("a job has panicked", "panic", p, "stack", string(debug.Stack()))
 		}
 
 		done <- err

@@ -129,7 +129,7 @@ func TestSchedulerNeedsEachDocumentedPermission(t *testing.T) {
 				runner := scheduler.job("report")
 
 				err = runner.lock.Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) error {
-					_, nextErr := runner.next(ctx)
+					_, nextErr := runner.readPlan(ctx)
 					// An unfinished run makes the next claim use all its commands.
 					server.Do(t, "HSET", reportStateKey, "last", "1", "run", "1 tick 2 3 a", "started", "1")
 					execution := runner.newExecution(plannedTick(10), lease)

@@ -93,6 +93,17 @@ func newProcess(t testing.TB, server *fakeServer, name string, skew time.Duratio
 	return p
 }
 
+// setLogger replaces the logger of a process that hasn't started.
+func (p *process) setLogger(logger *slog.Logger) {
+	p.scheduler.cfg.Logger = logger
+	for _, r := range p.scheduler.jobs() {
+		r.log = p.scheduler.jobLogger(r.Name)
+		if r.former != nil {
+			r.former.log = p.scheduler.jobLogger(r.FormerName)
+		}
+	}
+}
+
 func startProcess(t testing.TB, server *fakeServer, name string, skew time.Duration, jobs ...Job) *process {
 	t.Helper()
 	return newProcess(t, server, name, skew, jobs...).start()
@@ -123,7 +134,7 @@ func (p *process) untilKilled(ctx context.Context) (context.Context, context.Can
 // captureLogs collects the scheduler's log. Call it before start.
 func (p *process) captureLogs() *logBuffer {
 	logs := new(logBuffer)
-	p.scheduler.cfg.Logger = logs.logger()
+	p.setLogger(logs.logger())
 	return logs
 }
 

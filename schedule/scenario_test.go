@@ -97,7 +97,7 @@ func (s *scenario) start() {
 	skew := time.Duration(3-len(s.live)) * 50 * time.Millisecond
 	p := newProcess(s.t, s.server, fmt.Sprint("p", time.Now().UnixMilli()), skew)
 	s.reload(p)
-	p.scheduler.cfg.Logger = s.logs.logger()
+	p.setLogger(s.logs.logger())
 	p.scheduler.cfg.RunTTL = 30 * time.Second
 	p.conn.before = func(ctx context.Context, script string) error {
 		if s.isDown.Load() || s.partitioned.Load() == p {

@@ -107,7 +107,7 @@ func (r *runner) awaitSlot(ctx context.Context, run plannedRun, isWanted func(jo
 			continue
 		}
 
-		run = r.Job.next(st, r.cfg.Now())
+		run = r.next(st, r.cfg.Now())
 		if !isWanted(st) || r.semaphoreSize() != size {
 			giveUp()
 		}
@@ -144,7 +144,7 @@ func (r *runner) slotLabel() string {
 // isDue reports whether a job in this state has a run to start.
 func (r *runner) isDue(st jobstore.State) bool {
 	now := r.cfg.Now()
-	run := r.Job.next(st, now)
+	run := r.next(st, now)
 	return run.due(now)
 }
 

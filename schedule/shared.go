@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"crypto/rand"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,11 @@ func newShared(locks *lockkeeper.Client, cfg Config) *shared {
 	s.uploader = uploader{store: s.store, cfg: &s.cfg, wake: make(chan struct{}, 1)}
 	s.roster.Store(&jobstore.Roster{})
 	return s
+}
+
+// jobLogger returns a logger whose records name the schedule and a job.
+func (s *shared) jobLogger(job string) *slog.Logger {
+	return s.cfg.Logger.With("schedule", s.cfg.Name, "job", job)
 }
 
 // updateRoster reads the live schedulers, at most once a second. On error, it keeps the previous roster.

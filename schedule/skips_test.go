@@ -187,7 +187,7 @@ func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
 			seen, err := runner.join(ctx)
 			require.NoError(t, err)
 			time.Sleep(70 * time.Second)
-			run, err := runner.next(ctx)
+			run, err := runner.readPlan(ctx)
 			require.NoError(t, err)
 			lease, err := runner.lock.Try(ctx)
 			require.NoError(t, err)

@@ -41,7 +41,7 @@ type view struct {
 // instants returns each host's time for the next tick on which hosts disagree, earliest first. If there is none, it
 // does the same for the last tick, or returns nil if they agree on that too. ranBy is the label of the scheduler that
 // ran the last tick.
-func (r *runner) instants(now time.Time, views []*view, unseen []string, st jobstore.State, ranBy string) []Instant {
+func instants(now time.Time, views []*view, unseen []string, st jobstore.State, ranBy string) []Instant {
 	list := nextDisagreement(now, views)
 	switch {
 	case list == nil:
@@ -53,10 +53,12 @@ func (r *runner) instants(now time.Time, views []*view, unseen []string, st jobs
 	return list
 }
 
-// views returns the different zones of the schedulers that have the same jobs, and the schedulers whose
-// zone is unknown.
-func (r *runner) views(schedulers []jobstore.SchedulerInfo, st jobstore.State) (views []*view, unseen []string) {
-	c := r.zoned()
+// views returns the schedulers' different versions of the job's time zone. unseen lists those that report none,
+// although the hash of their jobs is ownHash.
+func (j *Job) views(
+	schedulers []jobstore.SchedulerInfo, ownHash string, st jobstore.State,
+) (views []*view, unseen []string) {
+	c := j.zoned()
 	if c == nil {
 		return nil, nil
 	}
@@ -64,7 +66,7 @@ func (r *runner) views(schedulers []jobstore.SchedulerInfo, st jobstore.State) (
 	for _, m := range schedulers {
 		z := m.Zones[c.Location().String()]
 		if !z.IsValid() {
-			if m.Hash == r.set.Load().hash {
+			if m.Hash == ownHash {
 				unseen = append(unseen, m.Label)
 			}
 
@@ -75,7 +77,7 @@ func (r *runner) views(schedulers []jobstore.SchedulerInfo, st jobstore.State) (
 		if i < 0 {
 			i = len(views)
 			there := c.With(z)
-			job := r.Job
+			job := *j
 			job.When = there
 			views = append(views, &view{zone: z, job: &job, cron: there, done: job.doneUntil(st)})
 		}
@@ -145,39 +147,36 @@ func lastDisagreement(st jobstore.State, ranBy string, views []*view) []Instant 
 	return nil
 }
 
-// nextTick returns the earliest time that any host computes for the next tick, or zero if there is none. It uses this
-// scheduler's time zone data if no host has reported any.
-func (r *runner) nextTick(now time.Time, views []*view, st jobstore.State) (next time.Time) {
-	var jobs []*Job
+// earliestTick returns the earliest time that any host computes for the next tick, or zero if there is none. It uses
+// this scheduler's time zone data if no host has reported any.
+func (j *Job) earliestTick(now time.Time, views []*view, st jobstore.State) time.Time {
+	if len(views) == 0 {
+		return j.next(st, now).scheduled
+	}
+
+	var earliest time.Time
 	for _, v := range views {
-		jobs = append(jobs, v.job)
-	}
-
-	if jobs == nil {
-		jobs = []*Job{&r.Job}
-	}
-
-	for _, j := range jobs {
-		if run := j.next(st, now); run.exists() && (next.IsZero() || run.scheduled.Before(next)) {
-			next = run.scheduled
+		run := v.job.next(st, now)
+		if run.exists() && (earliest.IsZero() || run.scheduled.Before(earliest)) {
+			earliest = run.scheduled
 		}
 	}
 
-	return next
+	return earliest
 }
 
 // checkZones warns when hosts start to disagree on a job's scheduled times.
 func (r *runner) checkZones(now time.Time, schedulers []jobstore.SchedulerInfo, st jobstore.State) {
-	views, unseen := r.views(schedulers, st)
-	list := r.instants(now, views, unseen, st, "another machine")
+	views, unseen := r.views(schedulers, r.set.Load().hash, st)
+	list := instants(now, views, unseen, st, "another machine")
 	if list != nil && !r.zonesDiffer {
 		var times []string
 		for _, i := range list {
 			times = append(times, i.String())
 		}
 
-		r.cfg.Logger.Warn("hosts disagree on when a job is due because their time zone databases differ; update tzdata everywhere, or set ZONEINFO, and restart",
-			"schedule", r.cfg.Name, "job", r.Name, "times", strings.Join(times, ", "))
+		r.log.Warn("hosts disagree on when a job is due because their time zone databases differ; "+
+			"update tzdata everywhere, or set ZONEINFO, and restart", "times", strings.Join(times, ", "))
 	}
 
 	r.zonesDiffer = list != nil

@@ -168,7 +168,7 @@ func TestZoneDisagreementIsReportedInAdvance(t *testing.T) {
 			p := newProcess(t, server, name, noSkew,
 				Job{Name: "nightly", When: legacyIf(isLegacy, Cron("30 2 * * *", loc)), Run: doNothing},
 				Job{Name: "hourly", When: legacyIf(isLegacy, Cron("30 * * * *", loc)), Run: doNothing})
-			p.scheduler.cfg.Logger = logs.logger()
+			p.setLogger(logs.logger())
 			return p.start()
 		}
 		transition := time.Date(2000, 1, 31, 1, 0, 0, 0, time.UTC)
@@ -280,7 +280,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 
 func nextRun(t *testing.T, p *process) plannedRun {
 	t.Helper()
-	run, err := p.scheduler.job("report").next(t.Context())
+	run, err := p.scheduler.job("report").readPlan(t.Context())
 	require.NoError(t, err)
 	return run
 }
