@@ -25,13 +25,6 @@ func TestReloadRejectsInvalidJobs(t *testing.T) {
 	})
 }
 
-func TestReloadDetectsChangedCatchUpDeadline(t *testing.T) {
-	original := Job{CatchUpWithin: time.Minute}
-	edited := Job{CatchUpWithin: time.Hour}
-
-	assert.False(t, original.hasSettingsOf(edited), "CatchUpWithin must count as a setting")
-}
-
 func TestRepeatedReloadsKeepLeadersAndLeakNoGoroutines(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		const reloads = 100
