@@ -15,6 +15,9 @@ import (
 // error matches both [ErrLost] and any error from fn. If Do stops waiting while the lock is still held,
 // the error matches [ErrSkipped]. If fn fails while the lease is valid, Do returns fn's own error value.
 //
+// If the lease is released before fn returns, even by fn itself, the error matches [ErrNotHeld]. To unlock
+// early, use [Lock.Acquire] and [Lease.Bind] instead.
+//
 // It is not an error if Redis does not respond to the release, because the work completed under the
 // lock. The release is retried in the background. See [Lease.Release] for how long Do waits for it.
 func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) error {

@@ -496,17 +496,69 @@ func TestExpiryReplacesALeaderThatHangs(t *testing.T) {
 	})
 }
 
-func TestExtendDoesNotMoveTheExpiryDuringClose(t *testing.T) {
-	const expiry, margin = 3 * time.Second, time.Second
+func TestExtendMovesTheExpiryDuringClose(t *testing.T) {
+	const expiry, steps = 20 * time.Second, 10
+	for name, contextOf := range map[string]func(context.Context) context.Context{
+		"canceled context": func(ctx context.Context) context.Context { return ctx },
+		"live context":     context.WithoutCancel,
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachLockKind(t, func(t *testing.T, env *lockFixture) {
+				var closed <-chan error
+				work := func(ctx context.Context, lease *lockkeeper.Lease) error {
+					closed = async(func() error { return env.client.Close(withTimeout(t, 24*time.Hour)) })
+					for range steps {
+						advanceClock(expiry / 2)
+						assert.ErrorIs(t, lease.Extend(contextOf(ctx), expiry), lockkeeper.ErrClosed)
+					}
+
+					assertFreedIn(t, env.redis, fixtureKey, expiry+longMargin)
+					return nil
+				}
+
+				err := env.newLock(lockkeeper.WithExpiry(expiry)).Do(t.Context(), work)
+
+				assert.ErrorIs(t, err, lockkeeper.ErrLost, "the work stopped extending")
+				assert.NoError(t, <-closed)
+			})
+		})
+	}
+}
+
+func TestExtendKeepsABoundLeaseDuringClose(t *testing.T) {
+	const expiry = 3 * time.Second
 	withFakeClock(t, func(t *testing.T) {
 		env := setupLease(t, lockkeeper.WithExpiry(expiry))
-		closed := async(func() error { return env.client.Close(withTimeout(t, time.Minute)) })
-		synctest.Wait()
+		closed := async(func() error { return env.client.Close(withTimeout(t, time.Hour)) })
 
-		assert.ErrorIs(t, env.lease.Extend(t.Context(), time.Hour), lockkeeper.ErrClosed)
+		for range 60 {
+			advanceClock(time.Second)
+			assert.ErrorIs(t, env.lease.Extend(env.ctx, expiry), lockkeeper.ErrClosed)
+		}
 
-		assertFreedIn(t, env.redis, ordersKey, expiry+margin)
-		assert.ErrorIs(t, env.lease.Release(t.Context()), lockkeeper.ErrLost)
+		assertKeyExists(t, env.redis, ordersKey)
+		assert.NotErrorIs(t, env.lease.Release(t.Context()), lockkeeper.ErrLost)
+		assert.NoError(t, <-closed)
+	})
+}
+
+func TestExtendDoesNotMoveTheExpiryOnceCloseStopsRenewing(t *testing.T) {
+	const expiry = time.Minute // half of it exceeds the 10 s for which a Close without a deadline renews
+	forEachLockKind(t, func(t *testing.T, env *lockFixture) {
+		var closed <-chan error
+		work := func(ctx context.Context, lease *lockkeeper.Lease) error {
+			closed = async(func() error { return env.client.Close(t.Context()) })
+			advanceClock(expiry / 2)
+
+			assert.ErrorIs(t, lease.Extend(ctx, time.Hour), lockkeeper.ErrClosed)
+
+			assertFreedIn(t, env.redis, fixtureKey, expiry/2+longMargin)
+			return nil
+		}
+
+		err := env.newLock(lockkeeper.WithExpiry(expiry)).Do(t.Context(), work)
+
+		assert.ErrorIs(t, err, lockkeeper.ErrLost)
 		assert.NoError(t, <-closed)
 	})
 }
