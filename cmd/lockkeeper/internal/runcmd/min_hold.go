@@ -21,18 +21,22 @@ import (
 // maxHoldRetry limits how long an outage can delay the exit.
 const maxHoldRetry = 30 * time.Second
 
+// maxHoldShortfall is how much of a long hold may be lost without a retry. The TTL starts just before the command does,
+// so it never quite covers a hold of the same length.
+const maxHoldShortfall = time.Second
+
 // minTicketTTL is the shortest duration that Lease.Pass accepts.
 const minTicketTTL = 10 * time.Millisecond
 
 // holdAfterExit leaves the lock to expire at end, after this process has exited. It returns an error if the lock was
 // already lost. It closes neither the lease nor the client, because that would release the lock.
 //
-// If the lock would otherwise expire before end, it retries during an outage, until ctx is canceled. code is the
+// If the lock would otherwise expire well before end, it retries during an outage, until ctx is canceled. code is the
 // command's exit code.
 func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, end time.Time, code int) error {
 	keyExpiry := lease.Deadline().Add(r.margin())
-	isAtRisk := keyExpiry.Before(end)
-	if r.isSharer() && !isAtRisk {
+	shortfall := end.Sub(keyExpiry)
+	if r.isSharer() && shortfall <= 0 { // otherwise, first make sure that Redis works: a failed Pass releases the lock
 		return r.passToTicket(ctx, lease, end)
 	}
 
@@ -44,6 +48,7 @@ func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, 
 		return err
 	}
 
+	isAtRisk := shortfall > min(maxHoldShortfall, r.minHold/10)
 	if isAtRisk && !isTerminationCode(code) {
 		err = r.retryHold(ctx, lease, end, err) // a later loss is only a warning: the command finished under the lock
 	}

@@ -189,6 +189,11 @@ func TestMinHoldIsNotRetriedInVain(t *testing.T) {
 		{name: "permanent error", fail: denyScripts, end: (*minHoldRun).endCommand, wantWarning: true},
 		{name: "permanent error for a slot", flags: "--slots 2", fail: denyScripts, end: (*minHoldRun).endCommand, wantWarning: true},
 		{name: "TTL covers the hold", flags: "--min-hold 30m", fail: (*minHoldRun).rejectWrites, end: (*minHoldRun).endCommand},
+		{name: "TTL equals the hold", flags: "--min-hold 1h", fail: (*minHoldRun).rejectWrites, end: (*minHoldRun).endCommand},
+		{
+			name: "TTL of a slot equals the hold", flags: "--min-hold 1h --slots 2",
+			fail: (*minHoldRun).rejectWrites, end: (*minHoldRun).endCommand,
+		},
 		{
 			name: "run was terminated", fail: (*minHoldRun).rejectWrites, end: terminate,
 			wantCode: exitSignal + int(syscall.SIGTERM), wantWarning: true,
