@@ -102,6 +102,11 @@ func (a *App) Connect() (*Server, error) {
 		return nil, err
 	}
 
+	if len(a.redis.urls) == 0 && !a.hasCheckedVariables {
+		a.hasCheckedVariables = true
+		a.warnOfMisspelledRedis()
+	}
+
 	if a.redis.caFile != "" && t.server.TLSConfig.InsecureSkipVerify {
 		a.Log.Warn("skip_verify in the Redis URL disables certificate verification; remove it for --" + caFlag + " to take effect")
 	}

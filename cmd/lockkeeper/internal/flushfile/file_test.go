@@ -1,7 +1,9 @@
 package flushfile
 
 import (
+	"log/slog"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -48,6 +50,39 @@ func TestCommandKeepsDatabaseFromEnvironment(t *testing.T) {
 
 			require.NoError(t, err)
 			assert.Equal(t, job.Command("load"), tt.assignment+"lockkeeper flush load -f f")
+		})
+	}
+}
+
+func TestParseWarnsOfMisspelledDatabaseVariable(t *testing.T) {
+	const fileURL, otherURL = "postgres://app@127.0.0.1:1/trial", "postgres://app:s3cret@127.0.0.1:1/shop"
+	const file = `{job: j, database: "` + fileURL + `", mappings: [{keys: "k:{id}", table: t, key: {id: int64}, ` +
+		`columns: {v: text}}]}`
+	for _, tt := range []struct {
+		name, variable, value string
+		realValue             string
+		wantWarning           bool
+	}{
+		{name: "URL suffix", variable: "LOCKKEEPER_DATABASE_URL", value: otherURL, wantWarning: true},
+		{name: "abbreviation", variable: "LOCKKEEPER_DB", value: "sqlite:shop.db", wantWarning: true},
+		{name: "typo", variable: "LOCKKEEPER_DATBASE", value: otherURL, wantWarning: true},
+		{name: "real setting is set", variable: "LOCKKEEPER_DATABASE_URL", value: otherURL, realValue: fileURL},
+		{name: "same URL as the file", variable: "LOCKKEEPER_DATABASE_URL", value: fileURL},
+		{name: "part of a URL", variable: "LOCKKEEPER_DB_HOST", value: "127.0.0.1"},
+		{name: "Kubernetes service port", variable: "LOCKKEEPER_DB_PORT", value: "tcp://127.0.0.2:5432"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var log strings.Builder
+			app := &cli.App{
+				Env: map[string]string{tt.variable: tt.value, cli.EnvDatabase: tt.realValue},
+				Log: slog.New(slog.NewTextHandler(&log, nil)),
+			}
+
+			_, err := Parse(app, "f", []byte(file))
+
+			require.NoError(t, err)
+			assert.Equal(t, strings.Contains(log.String(), "variable="+tt.variable), tt.wantWarning, log.String())
+			assert.NotContains(t, log.String(), "s3cret")
 		})
 	}
 }
