@@ -43,11 +43,13 @@ func (r *reader) placeOf(name string) string {
 }
 
 // unknownKeyHint returns a trailing clause for an error about a key that isn't in known. A setting of another level
-// gets this level's alternatives too, because it may be a guess, such as "schedule" for a job's "cron".
+// gets this level's alternatives too, because it may be a guess.
 func (r *reader) unknownKeyHint(name string, known []string) string {
 	place := r.placeOf(name)
 	similar := setting.Similar(name, known)
 	switch {
+	case name == "schedule" && slices.Contains(known, "cron"): // as in a Kubernetes CronJob
+		return `; use "cron" for a job's times`
 	case place != "" && similar != "":
 		return fmt.Sprintf("; it belongs %s, or did you mean %q?", place, similar)
 	case place != "":

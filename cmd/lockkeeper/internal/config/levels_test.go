@@ -31,3 +31,12 @@ func TestMisplacedSettingSaysWhereItBelongs(t *testing.T) {
 		})
 	}
 }
+
+// A Kubernetes CronJob has its cron expression in "schedule".
+func TestScheduleKeyOfAJobSuggestsCron(t *testing.T) {
+	const file = "schedule: s\njobs:\n- name: a\n  schedule: '0 9 * * *'\n  run: [date]\n"
+
+	_, err := ParseSchedule([]byte(file), "f.yaml")
+
+	assert.ErrorContains(t, err, `use "cron" for a job's times`)
+}

@@ -62,7 +62,7 @@ jobs:
   - {name: a, every: 1h, run: [/nowhere/report], ping: "http://`+clitest.ClosedAddr()+`/a"}
   - {name: b, every: 1h, timeout: 1m, semaphore: db, shell: lockkeeper run db -- date}
   - {name: c, every: 1h, shell: timeout 1m date}
-  - {name: d, every: 1h, shell: backup --timeout 5}
+  - {name: d, every: 1h, shell: backup --timeout 5, env: {TOKEN: $API_TOKEN}}
 `)
 	clitest.Run(t, "schedule", "pause", "c", "--reason", "audit", "-f", file, "--redis", server.URL()).Assert(t, cli.ExitOK, "", "")
 
@@ -70,6 +70,7 @@ jobs:
 
 	assertFinding(t, report, "job", doctor.Note, "a: /nowhere/report isn't on this host")
 	assertFinding(t, report, "job", doctor.Warning, "b: the command acquires db again")
+	assertFinding(t, report, "job", doctor.Note, "d: the $ in env TOKEN is used literally")
 	assertFinding(t, report, "job", doctor.Note, "no job uses the semaphore spare")
 	assertFinding(t, report, "job", doctor.Note, `no timeout for "a", "d"`)
 	assertFinding(t, report, "job", doctor.Note, `no ping for "b", "c", "d"`)

@@ -2,6 +2,7 @@ package schedulecmd
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -60,4 +61,27 @@ func noteMissingHomes(s *config.Schedule) {
 		s.Notes = append(s.Notes, fmt.Sprintf("%s: entries with HOME=%q run in %s, because that directory is missing or inaccessible on this host; "+
 			"set HOME to an existing directory above this line", job.Source, home, job.Dir))
 	}
+}
+
+// releaseDirectory matches a directory that a tool such as Capistrano names after a deploy's time or commit.
+var releaseDirectory = regexp.MustCompile(`/releases/(?:20\d{6}[-_T]?\d{6}Z?|[0-9a-f]{40})\b`)
+
+// findReleaseDirectory points out the first crontab entry whose line, and therefore its name, changes with each deploy.
+func findReleaseDirectory(s *config.Schedule) []Finding {
+	if s.Crontab == nil {
+		return nil
+	}
+
+	for i := range s.Jobs {
+		job := &s.Jobs[i]
+		if dir := releaseDirectory.FindString(joinCommand(job.Args)); dir != "" {
+			return []Finding{{
+				Problem:     job.Source + ": the line contains the release directory " + dir,
+				Consequence: "each deploy creates a new job, which isn't paused and can repeat a tick",
+				Remedy:      `in every entry, use a path that doesn't change, such as the "current" symlink`,
+			}}
+		}
+	}
+
+	return nil
 }

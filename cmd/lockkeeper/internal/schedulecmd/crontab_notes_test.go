@@ -57,3 +57,32 @@ func TestMissingHomeIsNotedByCheckAndAtStartup(t *testing.T) {
 	assert.Equal(t, strings.Count(check.Stdout, "note:"), 1)
 	scheduler.WaitForLog("app.crontab:5: entries with HOME=")
 }
+
+// For Capistrano's layout, see https://capistranorb.com/documentation/getting-started/structure/.
+func TestCheckNotesReleaseDirectoryOnce(t *testing.T) {
+	t.Parallel()
+	entries := func(dir string) string {
+		return "0 3 * * * cd " + dir + " && rake purge\n0 4 * * * cd " + dir + " && rake mail\n"
+	}
+	for _, tt := range []struct {
+		name, crontab string
+		wantNotes     int
+	}{
+		{name: "timestamp", crontab: entries("/srv/app/releases/20270104120000"), wantNotes: 1},
+		{name: "timestamp with a separator", crontab: entries("/srv/releases/20270104-120000/web"), wantNotes: 1},
+		{name: "commit", crontab: entries("/srv/releases/" + strings.Repeat("0a", 20)), wantNotes: 1},
+		{name: "symlink", crontab: entries("/srv/app/current")},
+		{name: "year", crontab: entries("/srv/releases/2027")},
+		{name: "variable line", crontab: "APP=/srv/app/releases/20270104120000\n" + entries("$APP")},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			file := clitest.WriteFile(t, "app.crontab", "CRON_TZ=UTC\n"+tt.crontab)
+
+			r := clitest.Run(t, "schedule", "check", "--crontab", file)
+
+			r.Assert(t, cli.ExitOK, "", "")
+			assert.Equal(t, strings.Count(r.Stdout, `such as the "current" symlink`), tt.wantNotes, r.Stdout)
+			assert.NotContains(t, r.Stdout, "warning")
+		})
+	}
+}
