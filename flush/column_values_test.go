@@ -136,6 +136,7 @@ func TestItemsAreConvertedToRowsOrParked(t *testing.T) {
 	hour := Column{Name: "at", Type: Timestamp}
 	text := Column{Name: "a", Type: Text}
 	ref := Column{Name: "ref", Type: Int64, Nulls: []string{"None", "n.a."}}
+	owner := Column{Name: "owner", Type: Int64, Empty: EmptyNull}
 	each := func(source Source, name, pattern string, columns ...Column) Mapping {
 		return Mapping{
 			Keys: "k", Source: source, Each: &Each{Name: name, Value: pattern}, Key: columns[:1], Columns: columns[1:],
@@ -163,6 +164,11 @@ func TestItemsAreConvertedToRowsOrParked(t *testing.T) {
 		{each(Hashes, "p{id}", "", id, n), pickleText + " 5", parkedFor("Python pickle")},
 		{each(Hashes, "p{id}", "", id, n), `p7L 5`, parkedFor("not a 64")},
 		{each(Hashes, "{a}:{id}", "{n}:{b}", text, n, defaulted), `"x:7" "5:1:2"`, storedAs(`"x" 5 9`)},
+		{each(Hashes, "{id}", "{a}|{owner}", id, text, owner), "7 red|", storedAs(`7 "red" NULL`)},
+		{each(Hashes, "{id}", "{owner}|{a}", id, owner, text), "7 |red", storedAs(`7 NULL "red"`)},
+		{each(Hashes, "{id}", "{a}|{owner}", id, text, owner), "7 |9", parkedFor("does not match")},
+		{each(Hashes, "{id}", "{a*}|{owner}", id, text, owner), "7 |a|9", storedAs(`7 "|a" 9`)},
+		{each(Hashes, "{id}:{owner}", "", id, owner, n), "7: 5", parkedFor("does not match")},
 		{each(Hashes, "{id}", "", id, defaulted, n), "7 5", storedAs("7 9 5")},
 		{each(Hashes, "{id}", "", id, one), "7 5", storedAs("7 1")},
 		{each(Hashes, "{id}", EachJSON, id, one, n), `7 {"c":3,"n":5}`, storedAs("7 1 5")},

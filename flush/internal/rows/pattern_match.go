@@ -2,6 +2,7 @@ package rows
 
 import (
 	"math"
+	"slices"
 	"strings"
 )
 
@@ -17,6 +18,15 @@ func (p *Pattern) Match(key string) ([]string, bool) {
 // MatchDirectly matches without backtracking: each part except the last ends at the first occurrence of the literal
 // that follows it. If several patterns match a key, a direct match takes precedence over one from MatchStretched.
 func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
+	parts, matches := p.cut(key)
+	if !matches || slices.Contains(parts, "") {
+		return nil, false
+	}
+	return parts, true
+}
+
+// cut is like MatchDirectly, but accepts empty parts.
+func (p *Pattern) cut(key string) ([]string, bool) {
 	rest, ok := strings.CutPrefix(key, p.Literals[0])
 	if !ok {
 		return nil, false
@@ -32,7 +42,7 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 			part, rest, ok = strings.Cut(rest, p.literalAfter(i))
 		}
 
-		if !ok || part == "" {
+		if !ok {
 			return nil, false
 		}
 		if !p.rules[i].allowsColon && strings.Contains(part, ":") {
