@@ -27,7 +27,7 @@ func (d *Diagnosis) checkChangedSet(ctx context.Context, r *route.Route) error {
 			IsWarning:   true,
 			Problem:     fmt.Sprintf("changed needs a set, but %q is a %s", r.ChangedSet, keyType),
 			Consequence: "no changes are flushed",
-			Remedy:      "correct the name, or use follow: true instead",
+			Remedy:      flushstate.ChangedTypeRemedy(keyType),
 		})
 	case hasWorked: // the set is empty now, or holds leftovers
 	case keyType == "":

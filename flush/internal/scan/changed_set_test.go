@@ -106,6 +106,7 @@ func TestWrongSetOfChangesIsReported(t *testing.T) {
 	env.Do("RPUSH", "user:dirty", "1")
 	_, err := engine.Scan(t.Context(), "users")
 	assert.ErrorContains(t, err, "is a list, and changed needs a set")
+	assert.ErrorContains(t, err, "nothing will empty this key")
 
 	env.Do("DEL", "user:dirty")
 	env.Do("SADD", "user:dirty", "users:1")
