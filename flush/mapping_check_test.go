@@ -1,6 +1,7 @@
 package flush_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -46,6 +47,13 @@ func TestNewRejectsTwoMappingsOfSameColumns(t *testing.T) {
 	assert.ErrorContains(t, err, "Player")
 }
 
+func TestNoRowErrorSaysWhatSQLDoes(t *testing.T) {
+	m := sqlQueue("changes", updateItem)
+	m.NoRow = flush.NoRowPark
+
+	assert.ErrorContains(t, m.Check(), "violates a foreign key is parked, but one that matches no row is discarded")
+}
+
 func TestNewRejectsUnreachableMapping(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
@@ -68,6 +76,7 @@ func TestNewRejectsUnreachableMapping(t *testing.T) {
 
 			_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
 			assert.ErrorContains(t, err, "it is unreachable")
+			assert.Equal(t, strings.Contains(err.Error(), "a sql statement for each"), !tt.worksIfSwapped, err)
 
 			if tt.worksIfSwapped {
 				_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}})

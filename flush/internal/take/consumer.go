@@ -84,6 +84,9 @@ func (c *Consumer) EndPass(hasFailed bool) {
 		c.logs.markOutOfSync()
 		c.inFlight = 0
 	}
+	if hasFailed {
+		c.forgetNotedLengths()
+	}
 
 	// Ack removes completed tasks and sweeps. Any that remain and count on a batch to complete them must run
 	// again, because that batch will never be acknowledged.

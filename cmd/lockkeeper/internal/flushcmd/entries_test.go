@@ -58,6 +58,27 @@ func TestStatusNamesDiscardedFields(t *testing.T) {
 	env.Flush("status", "--check").Assert(t, cli.ExitOK, "", "")
 }
 
+func TestCommandsNameWaitingMapping(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: fixes, source: list, each: {value: json}, take: true, name: fixes,
+     after: [events], values: {n: int64}, sql: ["UPDATE event SET n = n + 1 WHERE n = :n"]}
+`)
+	env.Flush("pause", "--reason=migration", "--table=events").Assert(t, cli.ExitOK, "is paused", "")
+	env.Server.Do(t, "RPUSH", "log", `{"n":1}`)
+	env.Server.Do(t, "RPUSH", "fixes", `{"n":1}`)
+	startRegisteredWorker(env)
+	awaitStatus(env, "the backlog is reported", func(s *jobStatus) bool { return s.WaitersNote("events") != "" })
+
+	const waiters = "and the entries of fixes wait for it in Redis"
+	env.Flush("status").Assert(t, cli.ExitOK, "migration, "+waiters, "")
+	env.Flush("status").Assert(t, cli.ExitOK, "1 entry for fixes, to be written after events", "")
+	env.Flush("drain").Assert(t, cli.ExitFailed, "", "(migration), "+waiters)
+
+	env.Flush("resume", "--table=events").Assert(t, cli.ExitOK, "resumed", "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
+	assertQuery(env, "SELECT n FROM event", "2")
+}
+
 func TestPausedQueueReportsLag(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")

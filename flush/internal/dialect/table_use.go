@@ -1,0 +1,46 @@
+package dialect
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+)
+
+// A TableUse says how a mapping appears to use its tables.
+type TableUse = usersql.TableUse
+
+// FindTableUse analyzes a mapping's statements, whose parameters are names. The database is unknown, so it uses the
+// syntax that yields the fewest tokens, and has therefore recognized the most quotes and comments.
+func FindTableUse(texts, names []string) TableUse {
+	var best []*usersql.Statement
+	fewest := math.MaxInt
+	for _, known := range servers {
+		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
+		if err != nil {
+			continue
+		}
+		tokens := 0
+		for _, s := range statements {
+			tokens += len(s.Tokens)
+		}
+		if tokens < fewest {
+			best = statements
+			fewest = tokens
+		}
+	}
+	return usersql.FindTableUse(best)
+}
+
+// Use is like FindTableUse, for the generated statements that insert into the table.
+func (t *Table) Use() TableUse {
+	name := usersql.TableName{Name: t.Name}
+	if schema, table, isQualified := strings.Cut(t.Name, "."); isQualified {
+		name = usersql.TableName{Schema: schema, Name: table}
+	}
+	return TableUse{
+		Inserted:    []usersql.TableName{name},
+		Accumulates: slices.ContainsFunc(t.Columns, func(c Column) bool { return c.hasMerge() }),
+	}
+}

@@ -1,0 +1,61 @@
+package flush_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+)
+
+func TestOvertakingIsReported(t *testing.T) {
+	const (
+		update  = "UPDATE items SET n = n + 1 WHERE id = :id"
+		warning = "--ignore order:changes"
+		note    = "unless your application inserts the rows first"
+	)
+	id := flushtest.Columns("id int64")
+	mirror := flush.Mapping{Keys: "item:{id}", Table: "items", Key: id, Columns: flushtest.Columns("n int64")}
+	counter := flush.Mapping{
+		Keys: "hits:{id}", Source: flush.Strings, Take: true, Table: "items",
+		Key: id, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
+	}
+	sqlCounter := sqlQueue("items", "INSERT INTO items VALUES (:id, 1) ON CONFLICT (id) DO UPDATE SET n = items.n + 1")
+
+	tests := []struct {
+		name     string
+		inserter flush.Mapping
+		sql      string
+		after    []string
+		want     []string // the parts of the finding, if there is one
+	}{
+		{name: "update", inserter: newItems(), sql: update, want: []string{"write: update", "after: [items]", warning}},
+		{
+			name: "conditional update", inserter: newItems(), sql: update + " AND n < 5",
+			want: []string{"discarded: set after: [items]", "frequent scans", "expire", warning},
+		},
+		{
+			name: "delete", inserter: newItems(), sql: "DELETE FROM `items` WHERE id = :id",
+			want: []string{"discarded: put both kinds of event into one list or hash", warning},
+		},
+		{name: "after", inserter: newItems(), sql: update, after: []string{"items"}},
+		{name: "MySQL comment", inserter: newItems(), sql: "DELETE FROM other WHERE id = :id # not JOIN items"},
+		{name: "mirror", inserter: mirror, sql: update, want: []string{note}},
+		{name: "counter", inserter: counter, sql: update, want: []string{note}},
+		{name: "counter in sql", inserter: sqlCounter, sql: update, want: []string{note}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			descriptions, err := flush.Describe([]flush.Mapping{tt.inserter, sqlQueue("changes", tt.sql, tt.after...)})
+			require.NoError(t, err)
+
+			got := strings.Join(descriptions[1].Warnings, "\n")
+			assert.Equal(t, got != "", len(tt.want) > 0, got)
+			for _, part := range tt.want {
+				assert.Contains(t, got, part)
+			}
+		})
+	}
+}
