@@ -94,6 +94,7 @@ func TestChaosOfTake(t *testing.T) {
 		{db: "mysql", take: oneServer, want: noViolations},
 		{db: "sqlite", take: oneServer, plant: plantSkipOne, want: "VIOLATION: (lost|order)"},
 		{db: "sqlite", take: oneServer, plant: plantRepeatOne, want: "VIOLATION: (doubled|order)"},
+		{db: "sqlite", take: oneServer, plant: plantNoOrder, want: "VIOLATION: after"},
 	} {
 		t.Run(string(tt.take)+" "+cmp.Or(tt.plant, tt.db), func(t *testing.T) {
 			opts := options{

@@ -45,6 +45,9 @@
 // Redis itself loses writes in a failover, so each write also increments a reference count that is never consumed. At
 // the end, each total must equal that count, and each queue must be complete and in order. The job must never halt.
 //
+// Two mappings update the rows that a third inserts, and wait for it with Mapping.After. Each row must get both updates
+// exactly once.
+//
 // # Change capture
 //
 // With -follow server or cluster, nothing is marked. The job uses change capture for a mirror with deletes, hash fields

@@ -22,9 +22,12 @@ const (
 	plantNoDeletes  = "no-deletes"  // acknowledges recorded deletes without deleting rows
 	plantSkipOne    = "skip-one"    // with -take, leaves out one row of a large batch
 	plantRepeatOne  = "repeat-one"  // with -take, writes one row of a large batch twice
+	plantNoOrder    = "no-order"    // with -take, ignores Mapping.After
 )
 
-var plants = []string{plantPopFirst, plantAnyVersion, plantNoFence, plantParkAll, plantNoDeletes, plantSkipOne, plantRepeatOne}
+var plants = []string{
+	plantPopFirst, plantAnyVersion, plantNoFence, plantParkAll, plantNoDeletes, plantSkipOne, plantRepeatOne, plantNoOrder,
+}
 
 // watched is the worker's sink. It can freeze between the commit and the acknowledgement, and can have
 // a bug. It has the methods Identity and Current of flush.SQL, without which a job would not hold.

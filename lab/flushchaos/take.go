@@ -40,12 +40,14 @@ const (
 
 func takeMappings() []flush.Mapping {
 	id, sum := []flush.Column{{Name: "id", Type: flush.Int64}}, []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}}
-	return []flush.Mapping{
+	mappings := []flush.Mapping{
 		{Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Table: "views", Write: flush.Update, Key: id, Columns: sum},
 		{Keys: "hits:{id}", Source: flush.Strings, Take: true, Table: "hits", Key: id, Columns: sum},
 		{Keys: "queue:{writer}", Source: flush.Lists, Take: true, Table: "queue",
 			Columns: []flush.Column{{Name: "writer", Type: flush.Int64}, {Name: "n", Field: "value", Type: flush.Int64}}},
 	}
+
+	return append(mappings, ticketMappings()...)
 }
 
 // runTakes is run for such a job.
@@ -54,7 +56,7 @@ func (r *takeRun) runTakes(ctx context.Context, variant database.Variant) (err e
 		return err
 	}
 
-	mappings, hotKeys := takeMappings(), []string{"views", "queue:0", "queue:1", "hits:0", "{" + job + "}"}
+	mappings, hotKeys := takeMappings(), []string{"views", "queue:0", "queue:1", "hits:0", ticketKeys[0], "{" + job + "}"}
 	storm, judge := r.stormTakes, r.judgeTakes
 	if r.follow != "" {
 		mappings, hotKeys, storm, judge = followMappings(), groups(), r.stormFollows, r.judgeFollows
@@ -117,6 +119,7 @@ func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err 
 		"CREATE TABLE views (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)", "INSERT INTO views (id, n) VALUES " + rows,
 		"CREATE TABLE hits (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)",
 		fmt.Sprintf("CREATE TABLE queue (id %s PRIMARY KEY, writer bigint, n bigint CHECK (n %% %d <> 0))", serial, refusedEvery),
+		createTickets, indexTickets,
 	} {
 		if _, err := r.sql.ExecContext(ctx, statement); err != nil {
 			return err
@@ -145,6 +148,7 @@ func (r *takeRun) stormTakes(ctx context.Context) error {
 	}
 
 	running.Go(func() { r.writeRarePages(ctx) })
+	running.Go(func() { r.writeTickets(ctx) })
 	r.fleet.awaitTaken(ctx, drainWithin)
 	sorts := r.faultSorts()
 	errs := make([]error, len(sorts)+1)

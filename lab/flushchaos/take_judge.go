@@ -43,6 +43,10 @@ func (r *takeRun) judgeTakes(ctx context.Context) error {
 		}
 	}
 
+	if err := r.judgeTickets(ctx); err != nil {
+		return err
+	}
+
 	confirmed := r.confirmed.Load()
 	if kept <= confirmed/2 || (r.take == oneServer && kept < confirmed) { // only a failover may lose confirmed writes
 		r.verdict.wrong("ledger: Redis has kept %d of %d confirmed writes", kept, confirmed)

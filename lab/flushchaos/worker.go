@@ -236,6 +236,12 @@ func (w *worker) config() flush.Config {
 		mappings, batch = takeMappings(), 1000
 	}
 
+	if w.Plant == plantNoOrder {
+		for i := range mappings {
+			mappings[i].After = nil
+		}
+	}
+
 	if w.Follows {
 		mappings = followMappings()
 	}

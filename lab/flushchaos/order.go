@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// Each ticket is opened in one list, and then changed once through another list, and once through a hash. An UPDATE
+// that overtakes the INSERT changes no row, so each row shows whether Mapping.After has kept the order.
+
+const (
+	createTickets = "CREATE TABLE tickets (id bigint, closed bigint DEFAULT 0, rated bigint DEFAULT 0)"
+	indexTickets  = "CREATE INDEX tickets_id ON tickets (id)" // not unique, which would hide a doubled entry
+)
+
+// ticketMappings lists the changes first, which makes them most likely to overtake.
+func ticketMappings() []flush.Mapping {
+	id := []flush.Column{{Name: "id", Type: flush.Int64}}
+	after := []string{"tickets"}
+	return []flush.Mapping{
+		{
+			Name: "closed", Keys: "{{tickets}}:closed", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
+			Take: true, After: after, Values: id, SQL: []string{"UPDATE tickets SET closed = closed + 1 WHERE id = :id"},
+		},
+		{
+			Name: "rated", Keys: "{{tickets}}:rated", Each: &flush.Each{Name: "{id}"},
+			Take: true, After: after, Values: id, SQL: []string{"UPDATE tickets SET rated = rated + 1 WHERE id = :id"},
+		},
+		{
+			Table: "tickets", Keys: "{{tickets}}:opened", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
+			Take: true, Columns: id,
+		},
+	}
+}
+
+// ticketKeys share a hash slot, so that a failover loses all writes of a ticket or none. The first counts the tickets.
+var ticketKeys = []string{"{tickets}:count", "{tickets}:opened", "{tickets}:closed", "{tickets}:rated"}
+
+var ticketScript = redis.NewScript(`
+for _ = 1, 4 do
+  local id = redis.call('INCR', KEYS[1])
+  redis.call('RPUSH', KEYS[2], id)
+  redis.call('RPUSH', KEYS[3], id)
+  redis.call('HSET', KEYS[4], id, 1)
+end
+return 0`)
+
+// writeTickets writes about 200 tickets a second.
+func (r *takeRun) writeTickets(ctx context.Context) {
+	for pause(ctx, 20*time.Millisecond) == nil {
+		_ = ticketScript.Run(context.WithoutCancel(ctx), r.client, ticketKeys).Err() // the count says what Redis has kept
+	}
+}
+
+// judgeTickets checks that each ticket has one row, which both changes have reached exactly once.
+func (r *takeRun) judgeTickets(ctx context.Context) error {
+	count, err := r.client.Get(ctx, ticketKeys[0]).Int()
+	if err != nil {
+		return err
+	}
+
+	for _, total := range []string{"count(*)", "sum(closed)", "sum(rated)"} {
+		got := make(map[string]int64)
+		err := r.eachPair(ctx, "SELECT id, "+total+" FROM tickets GROUP BY id", func(id string, n int64) { got[id] = n })
+		if err != nil {
+			return err
+		}
+
+		if len(got) != count {
+			r.verdict.wrong("after: %d tickets have rows, want %d", len(got), count)
+		}
+
+		for id := 1; id <= count; id++ {
+			if n := got[strconv.Itoa(id)]; n != 1 {
+				r.verdict.wrong("after: %s of ticket %d is %d, want 1", total, id, n)
+				break
+			}
+		}
+	}
+
+	return nil
+}
