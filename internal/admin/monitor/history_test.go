@@ -9,11 +9,11 @@ import (
 )
 
 func TestCachedHistoriesAreBounded(t *testing.T) {
-	h := histories{runs: make(map[subject][]schedule.Run)}
+	h := histories{byJob: make(map[subject]history)}
 
 	for i := range maxHistories + 10 {
-		h.store(subject{job: strconv.Itoa(i)}, []schedule.Run{{}})
+		h.store(subject{job: strconv.Itoa(i)}, history{runs: []schedule.Run{{}}})
 	}
 
-	assert.Equal(t, len(h.runs), maxHistories)
+	assert.Equal(t, len(h.byJob), maxHistories)
 }

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 
@@ -10,15 +9,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// JobStatus returns the status of a scheduled job, given its recent runs, newest first.
-func (c *Collector) JobStatus(j ScheduledJob, runs []schedule.Run) Status {
+// JobStatus returns the status of a scheduled job. It sends no request, so call ReadRecentRuns first.
+func (c *Collector) JobStatus(j ScheduledJob) Status {
 	state := j.Schedule.mainState(j.Job.Name)
-	age := cmp.Or(state.age, c.record.ageOf(j.subject(), state.Name))
+	return j.status(state, c.recentHistory(j), c.record.ageOf(j.subject(), state.Name))
+}
+
+// status describes the job's main state. seen is how long the collector has seen the job in that state.
+func (j ScheduledJob) status(state State, h history, seen Age) Status {
+	runs := h.runs
+	age := cmp.Or(state.age, seen)
 	switch state.Name {
 	case StateOK:
-		return j.healthyStatus(j.healthyAge(age, runs), runs)
+		return j.healthyStatus(j.healthyAge(h, seen), runs)
 	case StateFailed: // only the history shows when the failures began
-		age = j.streak(runs)
+		age = j.failingAge(runs)
 	case StateNoProcess: // the state belongs to the schedule, but each job has its own age
 		age = Age{Duration: j.Schedule.Since(j.Job.Seen)}
 	}
@@ -62,34 +67,6 @@ func (j ScheduledJob) healthyStatus(age Age, runs []schedule.Run) Status {
 	}
 
 	return Status{Word: "no runs yet"}
-}
-
-// healthyAge returns how long the job's runs have succeeded, unless it was seen in another state since, such as late.
-func (j ScheduledJob) healthyAge(seen Age, runs []schedule.Run) Age {
-	streak := j.streak(runs)
-	hasRecovered := seen.Duration > 0 && !seen.IsMinimum
-	if hasRecovered && seen.Duration < streak.Duration {
-		return seen
-	}
-
-	return streak
-}
-
-// streak returns how long the job's runs have all succeeded, or all failed.
-func (j ScheduledJob) streak(runs []schedule.Run) Age {
-	if len(runs) == 0 {
-		return Age{}
-	}
-
-	isOK := runs[0].Outcome == schedule.OK
-	length := slices.IndexFunc(runs, func(r schedule.Run) bool { return (r.Outcome == schedule.OK) != isOK })
-	isMinimum := length < 0 // Redis may have dropped older runs
-	if isMinimum {
-		length = len(runs)
-	}
-
-	first := &runs[length-1]
-	return Age{j.Schedule.Since(first.Started.Add(KnownDuration(first))), isMinimum}
 }
 
 func (j ScheduledJob) lastSuccess(runs []schedule.Run) string {

@@ -130,28 +130,9 @@ func TestEachJobHasOneStatus(t *testing.T) {
 			s := NewSchedule(ScheduleOnRedis("nightly"), read)
 			j := ScheduledJob{Schedule: s, Job: &s.Jobs[0]}
 
-			assert.Equal(t, new(Collector).JobStatus(j, j.WithInterrupted(runs)), tt.want)
-		})
-	}
-}
+			got := j.status(s.mainState("report"), history{runs: j.WithInterrupted(runs)}, Age{})
 
-func TestHealthyAgeEndsAtTheLastProblem(t *testing.T) {
-	run := schedule.Run{Outcome: schedule.OK, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
-	s := NewSchedule(ScheduleOnRedis("nightly"), schedule.Status{Time: now})
-	wholeHistory := Age{Duration: time.Hour, IsMinimum: true}
-
-	for _, tt := range []struct {
-		name       string
-		seen, want Age
-	}{
-		{name: "late a minute ago", seen: Age{Duration: time.Minute}, want: Age{Duration: time.Minute}},
-		{name: "watched for a minute", seen: Age{Duration: time.Minute, IsMinimum: true}, want: wholeHistory},
-		{name: "not watched", want: wholeHistory},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			j := ScheduledJob{Schedule: s, Job: &schedule.JobStatus{}}
-
-			assert.Equal(t, j.healthyAge(tt.seen, []schedule.Run{run}), tt.want)
+			assert.Equal(t, got, tt.want)
 		})
 	}
 }

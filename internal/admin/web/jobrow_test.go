@@ -83,6 +83,7 @@ func TestCommandIsShownOnlyWithoutItsButton(t *testing.T) {
 func TestOverviewReadsOnlyNewHistoriesOfVisibleRows(t *testing.T) {
 	t.Parallel()
 	const visible = 50
+	const heartbeats = 1 // one read for all histories, to learn the min_hold of the jobs
 	s := newSite(t, nil)
 	s.redis.Do(t, "EVAL", `for i = 0, 99 do
 		local job = string.format('lockkeeper:schedule:{nightly/j%03d}:', i)
@@ -98,11 +99,11 @@ func TestOverviewReadsOnlyNewHistoriesOfVisibleRows(t *testing.T) {
 	}
 	baseline := jobReads("/api/v1/status")
 
-	assert.Equal(t, jobReads("/")-baseline, visible-1, "first view; one job has never run")
+	assert.Equal(t, jobReads("/")-baseline, visible-1+heartbeats, "first view; one job has never run")
 	assert.Equal(t, jobReads("/")-baseline, 0, "refresh")
 
 	s.addRun("j001", 2, "ok")
 	s.addRun("j099", 2, "ok")
-	assert.Equal(t, jobReads("/")-baseline, 1, "after runs of a visible and a hidden job")
+	assert.Equal(t, jobReads("/")-baseline, 1+heartbeats, "after runs of a visible and a hidden job")
 	assert.Equal(t, jobReads("/")-baseline, 0, "next refresh")
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"html"
 	"regexp"
 	"strings"
 	"testing"
@@ -75,19 +76,19 @@ func TestActivityDoesNotRepeatTheStatus(t *testing.T) {
 		{
 			name: "failing and running",
 			job:  schedule.JobStatus{Holder: holder, Latest: failed, Running: running},
-			want: "failing|failed; no successful run yet|running for 1m on web-1",
+			want: "failing for 1h+|failed; no successful run yet|running for 1m on web-1",
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.job.Name = "report"
 			read := schedule.Status{Time: now, Jobs: []schedule.JobStatus{tt.job}, Members: []schedule.Member{{Label: "web-1"}}}
 			s := monitor.NewSchedule(monitor.ScheduleOnRedis("nightly"), read)
-			status := new(monitor.Collector).JobStatus(monitor.ScheduledJob{Schedule: s, Job: &s.Jobs[0]}, nil)
+			status := new(monitor.Collector).JobStatus(monitor.ScheduledJob{Schedule: s, Job: &s.Jobs[0]})
 
 			cell := renderTemplate(t, "status", status) + renderTemplate(t, "activity", []any{&page{}, s, tt.job, status})
 
-			cell = strings.ReplaceAll(cell, "<small>", "|")
-			assert.Equal(t, regexp.MustCompile(`<[^>]*>`).ReplaceAllString(cell, ""), tt.want)
+			cell = regexp.MustCompile(`<[^>]*>`).ReplaceAllString(strings.ReplaceAll(cell, "<small>", "|"), "")
+			assert.Equal(t, html.UnescapeString(cell), tt.want)
 		})
 	}
 }
