@@ -3,6 +3,7 @@ package browsertest
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -169,4 +170,24 @@ func TestRowsKeepTheirOrderUntilReload(t *testing.T) {
 	waitUntil(t, tab, "the order is the same", listsJobs(50, "export-00", "export-01"))
 	perform(t, tab, chromedp.Navigate(dashboard.URL))
 	waitUntil(t, tab, "a reload lists the problem first", listsJobs(50, "export-20", "export-00"))
+}
+
+// A run has a bar while it is in progress. The bar stops being a link once the run's output is deleted.
+func TestStripShowsRunInProgress(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	script := binarytest.WriteFile(t, "report.sh", `echo working; until test -e "$0.done"; do sleep 0.1; done`)
+	startNightly(t, redis, "schedule: nightly\njobs:\n  - {name: report, every: 24h, run: [sh, "+script+"]}\n")
+	perform(t, tab, emulateDesktop(), chromedp.Navigate(binarytest.Serve(t, redis.URL()).URL))
+
+	runBinary(t, "schedule", "trigger", "nightly/report", "--redis", redis.URL()).Assert(t, 0, "", "")
+	waitForCount(t, tab, reportRow+" .strip a .run", 1)
+
+	require.NoError(t, os.WriteFile(script+".done", nil, 0o600))
+	waitForCount(t, tab, reportRow+" .strip a .good", 1)
+	waitForCount(t, tab, reportRow+" .strip .run", 0)
+
+	redis.Do(t, "DEL", "lockkeeper:schedule:{nightly}:state")
+	waitForCount(t, tab, reportRow+" .strip a", 0)
+	waitForCount(t, tab, reportRow+" .strip .good", 1)
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
@@ -18,6 +20,9 @@ var (
 	fieldsScript     = script.Load(luaFiles, "fields")
 	heartbeatsScript = script.Load(luaFiles, "heartbeats")
 )
+
+// outputFieldPrefix and a job's name form the field of a schedule's hash that lists the job's runs with output.
+const outputFieldPrefix = "job "
 
 // scheduleKey returns a Redis key of a schedule or, if owner is SCHEDULE/JOB, of a job.
 func (c *Collector) scheduleKey(owner, suffix string) string {
@@ -84,4 +89,48 @@ func (c *Collector) minHolds(ctx context.Context, name string) Reading[map[strin
 
 		return minHolds, nil
 	})
+}
+
+// A StoredOutput lists the runs whose output Redis still has.
+type StoredOutput struct {
+	runIDs map[subject][]string // omits the jobs whose list couldn't be read
+}
+
+// MayHave reports whether a run's output is stored, or whether that is unknown.
+func (s StoredOutput) MayHave(j ScheduledJob, runID string) bool {
+	ids, isKnown := s.runIDs[j.subject()]
+	return !isKnown || slices.Contains(ids, runID)
+}
+
+// StoredOutput finds the runs of the given jobs that have output, with one request per schedule. The result can change
+// without a new run, because the output of other jobs can evict a job's own.
+func (c *Collector) StoredOutput(ctx context.Context, jobs []ScheduledJob) StoredOutput {
+	fieldsBySchedule := make(map[string][]string)
+	for _, j := range jobs {
+		name := j.Schedule.Schedule
+		fieldsBySchedule[name] = append(fieldsBySchedule[name], outputFieldPrefix+j.Job.Name)
+	}
+
+	stored := StoredOutput{runIDs: make(map[subject][]string)}
+	var mu sync.Mutex
+	var reads sync.WaitGroup
+	for name, fields := range fieldsBySchedule {
+		slices.Sort(fields) // viewers with the same rows share the result
+		reads.Go(func() {
+			read := get(ctx, c.cache, fmt.Sprintf("output %q %q", name, fields), func(ctx context.Context) ([]string, error) {
+				return c.readFields(ctx, c.scheduleKey(name, "state"), fields...)
+			})
+
+			mu.Lock()
+			defer mu.Unlock()
+
+			for i, ids := range read.Value {
+				job := strings.TrimPrefix(fields[i], outputFieldPrefix)
+				stored.runIDs[subject{"schedule", name, job}] = strings.Fields(ids)
+			}
+		})
+	}
+
+	reads.Wait()
+	return stored
 }

@@ -1,7 +1,9 @@
 package monitor_test
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"testing"
 	"time"
 
@@ -73,6 +75,33 @@ func TestStreakEndsAtGapsThatTheSchedulerDoesNotExplain(t *testing.T) {
 			status := c.JobStatus(j)
 			assert.Equal(t, status.Word, "OK")
 			assert.Equal(t, status.Since == "for 10d0h+", tt.isKept, status.Since)
+		})
+	}
+}
+
+func TestStoredOutputListsRunsThatPrintedSomething(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, output string
+		want         bool
+	}{
+		{name: "with output", output: "done\n", want: true},
+		{name: "silent"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			locks := newLocks(t, redistest.Start(t), "app:")
+			job := dailyJob("report", nil)
+			job.Run = func(_ context.Context, tick schedule.Tick) error {
+				_, err := io.WriteString(tick.Output, tt.output)
+				return err
+			}
+			startScheduler(t, locks, "nightly", job)
+			c, j := awaitSuccess(t, locks)
+
+			stored := c.StoredOutput(t.Context(), []monitor.ScheduledJob{j})
+
+			assert.Equal(t, stored.MayHave(j, j.Job.Succeeded.ID), tt.want)
 		})
 	}
 }

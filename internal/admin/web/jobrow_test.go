@@ -11,12 +11,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // addRun adds the nth run to the history of a job in the schedule "nightly".
 func (s *site) addRun(job string, n int, outcome string) {
 	entry := fmt.Sprintf("%[1]d tick %[1]d %[1]d000000 %[1]d500000 %s web-1", n, outcome)
 	s.redis.Do(s.t, "LPUSH", "lockkeeper:schedule:{nightly/"+job+"}:runs", entry)
+}
+
+// storeOutput records that the runs with these IDs, separated by spaces, have output.
+func (s *site) storeOutput(job, runIDs string) {
+	s.redis.Do(s.t, "HSET", "lockkeeper:schedule:{nightly}:state", "job "+job, runIDs)
 }
 
 // openAsViewer returns a page as a read-only user sees it.
@@ -44,6 +50,7 @@ func TestRowsOfferOnlyWhatTheUserMayDo(t *testing.T) {
 			s.addJob("report", "every 1h0m0s")
 			s.addRun("report", 1, "ok")
 			s.addRun("report", 2, "failed")
+			s.storeOutput("report", "1000000 2000000")
 			s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
 
 			body := s.openAsViewer("/")
@@ -106,4 +113,27 @@ func TestOverviewReadsOnlyNewHistoriesOfVisibleRows(t *testing.T) {
 	s.addRun("j099", 2, "ok")
 	assert.Equal(t, jobReads("/")-baseline, 1+heartbeats, "after runs of a visible and a hidden job")
 	assert.Equal(t, jobReads("/")-baseline, 0, "next refresh")
+}
+
+func TestOnlyRunsWithStoredOutputAreLinks(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	s.addJob("report", "every 1h0m0s")
+	for n := 1; n <= 3; n++ {
+		s.addRun("report", n, "ok")
+	}
+	s.storeOutput("report", "2000000")
+	paths := []string{"/", "/schedules/nightly", "/schedules/nightly/report"}
+
+	for _, path := range paths {
+		body := s.open(path).requireText("report?run=2000000").body
+		assert.Equal(t, strings.Count(body, "report?run="), 1, path)
+	}
+
+	s.storeOutput("report", "")                                               // as if another job's output had evicted it
+	require.NoError(t, s.collector.AddAction(t.Context(), &monitor.Action{})) // expires the collector's cache
+
+	for _, path := range paths {
+		assert.NotContains(t, s.open(path).body, "report?run=", path)
+	}
 }
