@@ -15,13 +15,20 @@ func (c *Collector) JobStatus(j ScheduledJob) Status {
 	return j.status(state, c.recentHistory(j), c.record.ageOf(j.subject(), state.Name))
 }
 
+// BriefStatus is like Collector.JobStatus without a history. Mark and Word are the same, but Since may be empty.
+func (j ScheduledJob) BriefStatus() Status {
+	return j.status(j.Schedule.mainState(j.Job.Name), history{}, Age{})
+}
+
 // status describes the job's main state. seen is how long the collector has seen the job in that state.
 func (j ScheduledJob) status(state State, h history, seen Age) Status {
 	runs := h.runs
 	age := cmp.Or(state.age, seen)
 	switch state.Name {
 	case StateOK:
-		return j.healthyStatus(j.healthyAge(h, seen), runs)
+		status := j.healthyStatus(j.healthyAge(h, seen), runs)
+		status.State = StateOK
+		return status
 	case StateFailed: // only the history shows when the failures began
 		age = j.failingAge(runs)
 	case StateNoProcess: // the state belongs to the schedule, but each job has its own age
@@ -86,8 +93,13 @@ func lastFailure(j *schedule.JobStatus) string {
 		return "its scheduler died or lost the lock"
 	}
 
-	why, _, _ := strings.Cut(StripColors(run.Error), "\n")
-	return cmp.Or(text.Line(why), string(run.Outcome))
+	return cmp.Or(failureReason(run), string(run.Outcome))
+}
+
+// failureReason returns the first line of a run's error, without color codes.
+func failureReason(run *schedule.Run) string {
+	reason, _, _ := strings.Cut(run.Error, "\n")
+	return text.Line(StripColors(reason))
 }
 
 func (s *Schedule) ago(t time.Time) string {

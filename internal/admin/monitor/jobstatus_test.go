@@ -132,7 +132,20 @@ func TestEachJobHasOneStatus(t *testing.T) {
 
 			got := j.status(s.mainState("report"), history{runs: j.WithInterrupted(runs)}, Age{})
 
+			tt.want.State = s.mainState("report").Name
 			assert.Equal(t, got, tt.want)
+			assert.Equal(t, j.BriefStatus().Word, tt.want.Word, "without a history")
 		})
 	}
+}
+
+func TestFailureIsDescribedWithoutColorCodes(t *testing.T) {
+	failed := &schedule.Run{Outcome: schedule.Failed, Who: "web-1", Ended: now, Error: "\x1b[31mDENIED\x1b[0m\x1b[2J\nmore"}
+	s := NewSchedule(ScheduleOnRedis("nightly"), schedule.Status{
+		Time:    now,
+		Jobs:    []schedule.JobStatus{{Name: "report", Latest: failed}},
+		Members: []schedule.Member{{Label: "web-1"}},
+	})
+
+	assert.Equal(t, s.States[0].Text, `report: failed 0.0s ago on web-1: DENIED\x1b[2J`)
 }

@@ -12,6 +12,6 @@ func TestFailingFlushJobShowsItsPause(t *testing.T) {
 	pause.Reason = "new disk"
 	f := &Flush{Pauses: []FlushPause{pause}, States: []State{{Name: StatePaused}, {Name: StateParked, Fails: true}}}
 
-	want := Status{Mark: MarkBad, Word: "parked keys", Detail: "paused by ann: new disk"}
+	want := Status{State: StateParked, Mark: MarkBad, Word: "parked keys", Detail: "paused by ann: new disk"}
 	assert.Equal(t, new(Collector).FlushStatus(f), want)
 }

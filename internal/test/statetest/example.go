@@ -17,6 +17,10 @@ var (
 type Example struct {
 	Name   string
 	States []monitor.State
+
+	// The subject of the states. At most one is set.
+	Schedule *monitor.Schedule
+	Flush    *monitor.Flush
 }
 
 // Examples returns all examples, sorted by name.

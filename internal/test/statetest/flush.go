@@ -13,7 +13,7 @@ func flushExamples() (examples []Example) {
 	add := func(name string, origin monitor.Origin, s flush.Status, lock lockkeeper.State) {
 		s.Epoch = 1
 		job := monitor.NewFlush(origin, "views", s, lock, now)
-		examples = append(examples, Example{Name: "flush: " + name, States: job.States})
+		examples = append(examples, Example{Name: "flush: " + name, States: job.States, Flush: job})
 	}
 
 	inFile := monitor.FlushFile("views.yaml", time.Second)
@@ -61,19 +61,25 @@ func statusesThatNeedMappings() map[string]flush.Status {
 
 func flushStatuses() map[string]flush.Status {
 	active := flush.Member{Label: "web-1", Epoch: 1, Ready: true}
+	stalled := withWorker(flush.Member{Interval: time.Second})
+	stalled.Parked = 1
+	stalled.Dirty = 20
+	stalled.Oldest = time.Hour
+
 	return map[string]flush.Status{
-		"healthy":           {Dirty: 2, Oldest: time.Second},
-		"emptied":           {Emptied: &flush.Emptied{Since: hourAgo}},
-		"restored":          {Restored: hourAgo, Gap: &flush.Gap{Older: flushstate.OlderDatabase, Entries: 7}},
-		"loading":           {Loading: true},
-		"stranded keys":     {Stranded: 2},
-		"stranded job":      {StrandedJobs: []string{"counters"}},
-		"parked":            {Parked: 2},
-		"rewriting":         {Rewriting: true},
-		"lagging":           {Dirty: 2, Oldest: time.Hour, Backlogs: []flush.Backlog{{Table: "event", Entries: 1}}},
-		"locked rows":       {Busy: 3, Oldest: time.Minute, Backlogs: []flush.Backlog{{Table: "event", Entries: 3}}},
-		"no report":         {Members: []flush.Member{{Label: "web-2", Ready: true}}},
-		"standby not ready": {Members: []flush.Member{active, {Label: "web-2", Trouble: "EOF"}}},
+		"healthy":            {Dirty: 2, Oldest: time.Second},
+		"emptied":            {Emptied: &flush.Emptied{Since: hourAgo}},
+		"restored":           {Restored: hourAgo, Gap: &flush.Gap{Older: flushstate.OlderDatabase, Entries: 7}},
+		"loading":            {Loading: true},
+		"stranded keys":      {Stranded: 2},
+		"stranded job":       {StrandedJobs: []string{"counters"}},
+		"parked":             {Parked: 2},
+		"parked and stalled": stalled,
+		"rewriting":          {Rewriting: true},
+		"lagging":            {Dirty: 2, Oldest: time.Hour, Backlogs: []flush.Backlog{{Table: "event", Entries: 1}}},
+		"locked rows":        {Busy: 3, Oldest: time.Minute, Backlogs: []flush.Backlog{{Table: "event", Entries: 3}}},
+		"no report":          {Members: []flush.Member{{Label: "web-2", Ready: true}}},
+		"standby not ready":  {Members: []flush.Member{active, {Label: "web-2", Trouble: "EOF"}}},
 
 		"paused":            withPause(flush.Pause{Reason: "audit"}),
 		"paused mapping":    withPause(flush.Pause{Table: "post", Reason: "ALTER TABLE post"}),

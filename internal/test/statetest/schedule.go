@@ -11,11 +11,13 @@ func scheduleExamples() (examples []Example) {
 	add := func(name string, origin monitor.Origin, s schedule.Status) {
 		s.Schedule = "shop"
 		s.Time = now
-		examples = append(examples, Example{Name: "schedule: " + name, States: monitor.NewSchedule(origin, s).States})
+		judged := monitor.NewSchedule(origin, s)
+		examples = append(examples, Example{Name: "schedule: " + name, States: judged.States, Schedule: judged})
 	}
 
 	byName := monitor.ScheduleOnRedis("shop")
 	add("no scheduler, by name", byName, schedule.Status{})
+	add("no scheduler and a foreign lock", byName, schedule.Status{Jobs: []schedule.JobStatus{{Name: "report", Holder: &schedule.Holder{}}}})
 	for name, status := range schedulerStatuses() {
 		status.Jobs = []schedule.JobStatus{{Name: "report"}}
 		add(name, monitor.ScheduleFile("shop.yaml"), status)
@@ -73,6 +75,7 @@ func jobStatuses() map[string]schedule.JobStatus {
 		"late one-off":             {Due: now, At: hourAgo},
 		"late, running":            {Due: now, Running: running},
 		"late, stopping":           {Due: now, Running: running, Stop: stop},
+		"stopping":                 {Running: running, Stop: stop},
 		"late, waiting":            {Due: now, Waiting: true, Semaphore: "db"},
 		"missed":                   {At: hourAgo, Missed: now},
 		"missed long ago":          {At: now.AddDate(-1, 0, 0), Missed: now},

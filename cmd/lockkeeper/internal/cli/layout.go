@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -104,8 +105,13 @@ func (l Layout) CodeField(label, code string) []string {
 	return []string{strings.TrimRight(label, " "), codeIndent + code}
 }
 
-// Quote indents and wraps text from another source, such as the output of a failed command.
+// Quote indents and wraps text from another source, such as the output of a failed command. A terminal gets it
+// without color codes. Other control sequences are shown as text.
 func (l Layout) Quote(output string) (lines []string) {
+	if l.IsTerminal() {
+		output = monitor.StripColors(output)
+	}
+
 	for line := range strings.Lines(output) {
 		line = codeIndent + text.Line(strings.TrimRight(line, "\n"))
 		if l.fits(line) {

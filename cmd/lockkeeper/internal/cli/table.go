@@ -33,18 +33,13 @@ func (l Layout) Rows(fill func(row func(cells ...string))) [][]string {
 	return l.records(l.prepare(rows))
 }
 
-// CompactTable is like Table for a list that would be too long as records. Each variant has the same rows, with fewer
-// or narrower columns than the one before. It uses the first variant that fits, if necessary with the values of the
-// column named movable on lines of their own, below their rows.
-func (l Layout) CompactTable(movable string, variants ...[][]string) []string {
-	return append([]string{""}, slices.Concat(l.compactRows(movable, variants)...)...)
-}
-
-func (l Layout) compactRows(movable string, variants [][][]string) [][]string {
-	label := "  " + strings.ToLower(movable) + columnGap
+// compactRows is like Rows for a list that would be too long as records. Each variant has the same rows, with fewer or
+// narrower columns than the one before. It uses the first variant that fits, if necessary with the values of the column
+// named movable on lines of their own, below their rows. ok is false if none fits.
+func (l Layout) compactRows(movable string, variants [][][]string) (lines [][]string, ok bool) {
 	for _, rows := range variants {
 		if lines, ok := l.grid(rows); ok {
-			return lines
+			return lines, true
 		}
 
 		column := slices.Index(rows[0], movable)
@@ -55,14 +50,19 @@ func (l Layout) compactRows(movable string, variants [][][]string) [][]string {
 
 		for i, row := range rows {
 			if i > 0 && !isBlank(row[column]) {
-				lines[i] = append(lines[i], l.Field(label, row[column])...)
+				lines[i] = append(lines[i], l.belowRow(movable, row[column])...)
 			}
 		}
 
-		return lines
+		return lines, true
 	}
 
-	return l.records(l.prepare(variants[0]))
+	return nil, false
+}
+
+// belowRow formats a cell for which its row has no room.
+func (l Layout) belowRow(heading, cell string) []string {
+	return l.Field("  "+strings.ToLower(heading)+columnGap, cell)
 }
 
 // grid aligns rows in columns. ok is false if they don't fit, even with the widest column wrapped.

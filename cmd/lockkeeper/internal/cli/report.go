@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+)
+
+// promptRows is the room that the shell's prompt takes after a report.
+const promptRows = 1
+
+// A Report is the output of a status command. It starts with the states, and continues with details such as tables.
+type Report struct {
+	Layout
+	Lines []string
+
+	rows []placedRow
+}
+
+// A placedRow is a job's row in a report.
+type placedRow struct {
+	JobRow
+	line int // the index of its first line
+}
+
+// Add appends lines to the report.
+func (r *Report) Add(lines ...string) { r.Lines = append(r.Lines, lines...) }
+
+// addTable appends an empty line and a table, given as the lines of its headings and of each job.
+func (r *Report) addTable(jobs []JobRow, table [][]string) {
+	r.Add("")
+	r.Add(table[0]...)
+	for i := range jobs {
+		r.rows = append(r.rows, placedRow{jobs[i], len(r.Lines)})
+		r.Add(table[i+1]...)
+	}
+}
+
+// Print prints the report, which must start with the given states. On a terminal, a recap follows if the states scroll out
+// of view, or if the first is a halt, whose last recovery options discard data. name is the job or schedule that the
+// first state is about.
+func (r *Report) Print(w io.Writer, states []monitor.State, name string) error {
+	if !r.IsTerminal() {
+		return PrintLines(w, r.Lines)
+	}
+
+	var recap []string
+	states = monitor.ByUrgency(states) // as in Layout.States
+	if states[0].IsHalt || r.firstVisibleLine(nil) > 0 {
+		recap = r.recap(states, name)
+	}
+
+	if len(recap) == 0 {
+		return PrintLines(w, r.Lines)
+	}
+
+	afterFirstState := r.Lines[len(states[0].Paragraph()):]
+	if err := PrintLines(w, append(states[0].BeforeRecap(), afterFirstState...)); err != nil {
+		return err
+	}
+
+	_, err := fmt.Fprintf(w, "\n%s\n", strings.Join(recap, "\n"))
+	return err
+}
+
+// recap repeats the states that no row on the last screen shows. The recap itself pushes rows off that screen, so it is
+// rebuilt until it hides no further rows.
+func (r *Report) recap(states []monitor.State, name string) []string {
+	top := r.firstVisibleLine(nil)
+	for {
+		lines := r.recapBelow(top, states, name)
+		topAfterRecap := r.firstVisibleLine(lines)
+		if topAfterRecap <= top {
+			return lines
+		}
+
+		top = topAfterRecap
+	}
+}
+
+// recapBelow is recap for a screen that starts at the given line. It has the first state with its fix, and one line for
+// each other state. Those lines take up at most a third of the screen, and end with a count if that isn't enough.
+func (r *Report) recapBelow(top int, states []monitor.State, name string) []string {
+	isShown := func(state monitor.State) bool {
+		return slices.ContainsFunc(r.rows, func(row placedRow) bool { return row.line >= top && row.shows(state) })
+	}
+
+	var lines []string
+	if states[0].Decision != nil || !isShown(states[0]) { // no row has the recovery options
+		lines = r.Fit(states[0].Recap(name)...)
+	}
+
+	freeRows := r.Height - promptRows - r.countRows(lines...)
+	maxRows := max(1, min(freeRows, r.Height/3))
+	others := slices.DeleteFunc(monitor.WithoutImplied(states[1:]), isShown)
+	listed := others
+	if len(others) > maxRows {
+		listed = others[:maxRows-1]
+	}
+
+	for _, state := range listed {
+		line := state.Headline()
+		if !r.fits(line) {
+			line = cutEnd(line, r.Width-len("...")) + "..."
+		}
+
+		lines = append(lines, line)
+	}
+
+	if omitted := len(others) - len(listed); omitted > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more problems; see above", omitted))
+	}
+
+	return lines
+}
+
+// firstVisibleLine returns the index of the first line that stays on the screen, above the recap and the prompt.
+func (r *Report) firstVisibleLine(recap []string) int {
+	freeRows := r.Height - promptRows
+	if len(recap) > 0 {
+		freeRows -= 1 + r.countRows(recap...) // it follows an empty line
+	}
+
+	for i, line := range slices.Backward(r.Lines) {
+		freeRows -= r.countRows(r.Fit(line)...)
+		if freeRows < 0 {
+			return i + 1
+		}
+	}
+
+	return 0
+}

@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
+
+func TestRecapListsOrCountsEveryProblem(t *testing.T) {
+	states := []monitor.State{
+		{Name: "RUN FAILED", Text: "a", Do: monitor.Fix{Advice: "fix it"}},
+		{Name: "RUN FAILED", Text: "b", Do: monitor.Fix{Advice: "fix it"}},
+		{Name: "JOB IS LATE", Text: "b", IsImplied: true},
+		{Name: "RUN FAILED", Text: "c: an error that is too long"},
+		{Name: "JOB PAUSED", Text: "d"},
+	}
+	for _, tt := range []struct {
+		name   string
+		height int
+		want   string
+	}{
+		{name: "all", height: 24, want: "RUN FAILED: b|RUN FAILED: c: an error tha...|JOB PAUSED: d"},
+		{name: "some", height: 6, want: "RUN FAILED: b|and 2 more problems; see above"},
+		{name: "only the count", height: 2, want: "and 3 more problems; see above"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r := Report{Layout: Layout{Width: 30, Height: tt.height}}
+
+			lines := r.recap(states, "nightly")
+
+			assert.Equal(t, strings.Join(lines, "|"), "RUN FAILED: a. Fix it|"+tt.want)
+		})
+	}
+}
+
+func TestRecapOmitsProblemsThatVisibleRowsShow(t *testing.T) {
+	paused := func(job string) monitor.State {
+		return monitor.State{Name: monitor.StateJobPaused, Job: job, Text: job}
+	}
+	clock := monitor.State{Name: monitor.StateClock, Text: "web-1"}
+	options := &monitor.Decision{Summary: "j9", Choices: []monitor.Choice{{When: "Resume it.", Cost: "Nothing is lost."}}}
+
+	for _, tt := range []struct {
+		name   string
+		states []monitor.State
+		want   []string
+	}{
+		{name: "rows on the screen", states: []monitor.State{paused("j2"), paused("j9")}},
+		{name: "a row above the screen", states: []monitor.State{paused("j9"), paused("j1")}, want: []string{"JOB PAUSED: j1"}},
+		{name: "a state without a row", states: []monitor.State{clock, paused("j9")}, want: []string{"CLOCK IS WRONG: web-1"}},
+		{
+			name:   "a row that the recap displaces",
+			states: []monitor.State{clock, paused("j3"), paused("j4"), paused("j9")},
+			want:   []string{"CLOCK IS WRONG: web-1", "JOB PAUSED: j3", "JOB PAUSED: j4"},
+		},
+		{
+			name:   "a job's second state",
+			states: []monitor.State{paused("j9"), {Name: monitor.StateStopping, Job: "j9", Text: "j9"}},
+			want:   []string{"STOPPING: j9"},
+		},
+		{
+			name:   "recovery options",
+			states: []monitor.State{{Name: monitor.StateJobPaused, Job: "j9", Decision: options}},
+			want:   []string{"JOB PAUSED: j9", "", "  Resume it.", "  Nothing is lost."},
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var jobs []JobRow
+			for i := range 10 {
+				name := fmt.Sprint("j", i)
+				status := monitor.Status{State: monitor.StateJobPaused, Word: "paused"}
+				jobs = append(jobs, JobRow{Cells: []string{name, "paused", "-", "-", "not yet"}, Status: status, Job: name})
+			}
+			r := Report{Layout: Layout{Width: 80, Height: 9}} // j2 to j9, and the prompt
+			r.AddScheduledJobs(monitor.JobColumns(), jobs)
+
+			assert.SliceEqual(t, r.recap(tt.states, "nightly"), tt.want)
+		})
+	}
+}
