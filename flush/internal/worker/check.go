@@ -120,7 +120,7 @@ func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) err
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	mayBeReplaced := s.mayReachOtherDatabase()
+	mayBeReplaced := s.mayReachOtherDatabase() // always called, because it reports each replacement only once
 	mustSucceed := required || mayBeReplaced
 	compareErr := s.compareWithDatabase(ctx, control)
 

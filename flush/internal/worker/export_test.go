@@ -20,9 +20,10 @@ func (s *Session) SkipEntryRetryDelay() {
 // DelayAfterPass returns how long Run would sleep after the last pass, if that succeeded.
 func (s *Session) DelayAfterPass() time.Duration { return s.delayAfterPass(nil) }
 
-// ReadersTurnAfter returns the pause after one transaction that kept readers out for the given time.
-func ReadersTurnAfter(locked, interval time.Duration, hasBacklog bool) time.Duration {
-	var turn readersTurn
+// ReadersTurnAfter returns the pause after a transaction that kept readers out for the time locked. The transaction
+// before it did that for the time previous.
+func ReadersTurnAfter(previous, locked, interval time.Duration, hasBacklog bool) time.Duration {
+	turn := readersTurn{last: previous}
 	turn.record(&pendingBatch{Batch: &batch.Batch{}, isFull: hasBacklog}, txResult{exclusiveFor: locked})
 	return turn.take(interval)
 }

@@ -7,28 +7,33 @@ import "time"
 const (
 	readersTurnFactor = 9 // so that the file is unlocked nine tenths of the time
 
-	// maxReadersTurn limits the lag after a commit that was only slow because it waited for a query.
-	maxReadersTurn = 2 * time.Second
+	// maxReadersCycle limits a transaction plus the turn after it. With change capture, capped lists and TTLs rely on
+	// a lag of under a second.
+	maxReadersCycle = 700 * time.Millisecond
 )
 
 // A readersTurn is the pause that a session's transactions owe to readers.
 type readersTurn struct {
 	isPaced  bool          // Run can pause, whereas Pass must flush everything
 	isNeeded bool          // the last transaction kept readers out
-	locked   time.Duration // how long such transactions have taken since the last turn or backlog
+	last     time.Duration // how long the last transaction did that
+	locked   time.Duration // the usual duration of such transactions, summed since the last turn or backlog
 }
 
 // record adds a transaction of a batch.
 func (t *readersTurn) record(b *pendingBatch, tx txResult) {
 	t.isNeeded = tx.exclusiveFor > 0
-	t.locked += tx.exclusiveFor
+
+	// A single slow commit has probably waited for a query, which says nothing about the next one.
+	t.locked += min(tx.exclusiveFor, t.last)
+	t.last = tx.exclusiveFor
 	if b.hasBacklog() {
 		t.locked = 0
 	}
 }
 
-// follows reports whether a turn begins after b, which is about to be written.
-func (t *readersTurn) follows(b *pendingBatch) bool {
+// beginsAfter reports whether a turn begins after b, which is about to be written.
+func (t *readersTurn) beginsAfter(b *pendingBatch) bool {
 	if !t.isPaced || !t.isNeeded || len(b.Changes) == 0 || b.hasBacklog() {
 		return false
 	}
@@ -39,9 +44,9 @@ func (t *readersTurn) follows(b *pendingBatch) bool {
 
 // take returns the length of the turn, and resets it. Capped lists and TTLs rely on a pass in every interval.
 func (t *readersTurn) take(interval time.Duration) time.Duration {
-	turn := min(readersTurnFactor*t.locked, maxReadersTurn, interval)
+	turn := min(readersTurnFactor*t.locked, maxReadersCycle-t.last, interval)
 	t.locked = 0
-	return turn
+	return max(0, turn)
 }
 
 // hasBacklog reports whether b had no room for all changes that were pending when it was read.

@@ -16,20 +16,22 @@ import (
 func TestReadersTurnLength(t *testing.T) {
 	const ms = time.Millisecond
 	tests := []struct {
-		name             string
-		locked, interval time.Duration
-		hasBacklog       bool
-		want             time.Duration
+		name                       string
+		previous, locked, interval time.Duration
+		hasBacklog                 bool
+		want                       time.Duration
 	}{
-		{name: "nine times the commit", locked: 50 * ms, interval: time.Second, want: 450 * ms},
-		{name: "at most the interval", locked: 400 * ms, interval: time.Second, want: time.Second},
-		{name: "at most two seconds", locked: 400 * ms, interval: time.Minute, want: 2 * time.Second},
-		{name: "backlog", locked: 50 * ms, interval: time.Second, hasBacklog: true},
+		{name: "nine times the commit", previous: 50 * ms, locked: 50 * ms, interval: time.Second, want: 450 * ms},
+		{name: "at most the interval", previous: 50 * ms, locked: 50 * ms, interval: 100 * ms, want: 100 * ms},
+		{name: "slow disk", previous: 200 * ms, locked: 200 * ms, interval: time.Minute, want: 500 * ms},
+		{name: "very slow disk", previous: time.Second, locked: time.Second, interval: time.Minute},
+		{name: "commit waited for a query", previous: 2 * ms, locked: 300 * ms, interval: time.Second, want: 18 * ms},
+		{name: "backlog", previous: 50 * ms, locked: 50 * ms, interval: time.Second, hasBacklog: true},
 		{name: "readers weren't blocked", interval: time.Second},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			assert.Equal(t, worker.ReadersTurnAfter(tt.locked, tt.interval, tt.hasBacklog), tt.want)
+			assert.Equal(t, worker.ReadersTurnAfter(tt.previous, tt.locked, tt.interval, tt.hasBacklog), tt.want)
 		})
 	}
 }
@@ -37,7 +39,7 @@ func TestReadersTurnLength(t *testing.T) {
 // Each transaction marks another key, so a change is always pending. A busy machine can only lengthen the gaps.
 func TestRollbackJournalIsUnlockedBetweenCommits(t *testing.T) {
 	t.Parallel()
-	const commits, writeTime = 5, 10 * time.Millisecond
+	const commits, writeTime = 6, 10 * time.Millisecond
 	var env *flushtest.Env
 	starts := make(chan time.Time, commits)
 	written := 0
@@ -58,9 +60,10 @@ func TestRollbackJournalIsUnlockedBetweenCommits(t *testing.T) {
 
 	env.StartWorker("worker", env.Sink, func(cfg *flush.Config) { cfg.Interval = time.Second })
 
-	<-starts // the first commit reveals the journal mode
+	<-starts // the first commits reveal the journal mode and their usual duration
+	<-starts
 	previous := <-starts
-	for range commits - 2 {
+	for range commits - 3 {
 		start := <-starts
 		assert.GreaterOrEqual(t, start.Sub(previous), 10*writeTime)
 		previous = start
