@@ -1,6 +1,7 @@
 package dialect
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -27,59 +28,63 @@ const (
 	searchBackoff = time.Minute
 )
 
-// A clearance exempts a table from searches for as long as its policies stay the same.
-type clearance struct {
-	policies []policy
-	at       time.Time
-	hasRow   bool // the policies have shown a row; otherwise, the clearance expires after searchBackoff
+// A sighting is the outcome of the last search of a table. It holds for as long as the policies stay the same.
+type sighting struct {
+	policies  []policy
+	at        time.Time
+	hasRow    bool  // the policies have shown a row
+	hiddenErr error // they have hidden all rows
 }
 
-func (c clearance) covers(t securedTable) bool {
-	return slices.Equal(c.policies, t.policies) && (c.hasRow || time.Since(c.at) < searchBackoff)
+// savesSearch reports whether the policies have shown a row, or a recent search had no result.
+func (s sighting) savesSearch() bool {
+	return s.hasRow || (s.hiddenErr == nil && time.Since(s.at) < searchBackoff)
 }
 
-func (db *DB) clearanceOf(quotedName string) clearance {
+func (db *DB) sightingOf(quotedName string) sighting {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	return db.clearances[quotedName]
+	return db.sightings[quotedName]
 }
 
-func (db *DB) setClearance(t securedTable, c clearance) {
+func (db *DB) recordSighting(t securedTable, s sighting) {
+	s.policies = t.policies
+	s.at = time.Now()
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	db.clearances[t.quotedName] = c
+	db.sightings[t.quotedName] = s
 }
 
 // checkUpdatable fails if policies keep this user from updating any row of a table. They are usually meant for the
 // application's users, as in USING (owner = auth.uid()).
 func (db *DB) checkUpdatable(ctx context.Context, tx *sql.Tx, t securedTable) error {
-	if err := t.require("SELECT", "UPDATE"); err != nil {
+	if err := t.requireUpdate(); err != nil {
 		return err
 	}
-	if t.isOpenFor("SELECT") && t.isOpenFor("UPDATE") || db.clearanceOf(t.quotedName).covers(t) {
+	last := db.sightingOf(t.quotedName)
+	if !slices.Equal(last.policies, t.policies) {
+		last = sighting{}
+	}
+	if t.isOpenFor("SELECT") && t.isOpenFor("UPDATE") || last.savesSearch() {
 		return nil
 	}
 
-	// The caller's deadline may end the search, which mustn't happen to the next write too.
-	db.setClearance(t, clearance{policies: t.policies, at: time.Now()})
 	found, isComplete, err := db.server.searchRows(ctx, tx, t.quotedName, updateLock)
-	if err != nil || !isComplete {
-		return err
-	}
-	if found.canUpdate {
-		db.setClearance(t, clearance{policies: t.policies, at: time.Now(), hasRow: true})
-		return nil
-	}
-
-	db.setClearance(t, clearance{})
+	var result sighting
 	switch {
+	case !isComplete:
+		result.hiddenErr = last.hiddenErr // one slow search must not discard what a pause has kept
+	case found.canUpdate:
+		result.hasRow = true
 	case found.canRead:
-		return t.hiddenError("UPDATE")
+		result.hiddenErr = t.hiddenError("UPDATE")
 	case t.isOpenFor("SELECT"):
-		return nil
+		return nil // the table is empty
 	default:
-		return t.hiddenError("SELECT")
+		result.hiddenErr = t.hiddenError("SELECT")
 	}
+	db.recordSighting(t, result)
+	return cmp.Or(err, result.hiddenErr)
 }
 
 // checkNotHidden is called after an update has found none of its rows. It fails if policies are the likely cause.
@@ -97,13 +102,13 @@ func (w *writer) recordVisibleRow(ctx context.Context) error {
 	if !p.hasTrait(rowPolicy) {
 		return nil
 	}
-	if last := w.db.clearanceOf(p.quotedName); last.hasRow && last.at.After(p.readAt) {
+	if last := w.db.sightingOf(p.quotedName); last.hasRow && last.at.After(p.readAt) {
 		return nil
 	}
 
 	secured, err := p.server.findSecured(ctx, w.tx, p.quotedName)
 	for _, t := range secured {
-		w.db.setClearance(t, clearance{policies: t.policies, at: time.Now(), hasRow: true})
+		w.db.recordSighting(t, sighting{hasRow: true})
 	}
 	return err
 }
@@ -115,7 +120,7 @@ func (db *DB) probeUpdatePolicies(ctx context.Context, q Queryer, quotedName str
 	if err != nil || len(secured) == 0 {
 		return err
 	}
-	return secured[0].require("SELECT", "UPDATE")
+	return secured[0].requireUpdate()
 }
 
 // CheckReadable returns an error if a table only seems to be empty, because policies hide all its rows.
@@ -125,8 +130,11 @@ func (db *DB) CheckReadable(ctx context.Context, pool *sql.DB, table *Table) err
 		return err
 	}
 	t := secured[0]
-	if err := t.require("SELECT"); err != nil || t.isOpenFor("SELECT") {
-		return err
+	if len(t.policies) == 0 {
+		return t.hiddenError("SELECT")
+	}
+	if t.isOpenFor("SELECT") {
+		return nil
 	}
 
 	return db.InTransaction(ctx, pool, func(tx *sql.Tx) error {
@@ -136,6 +144,15 @@ func (db *DB) CheckReadable(ctx context.Context, pool *sql.DB, table *Table) err
 		}
 		return err
 	})
+}
+
+// checkUpdatable fails if policies keep the statements from updating any row of a table. It searches for a visible row
+// only if a single update is all that they do. Other statements may select a tenant, or have their own work to do.
+func (s *Statements) checkUpdatable(ctx context.Context, tx *sql.Tx) error {
+	if len(s.parsed) > 1 || s.parsed[0].Has("INSERT") {
+		return s.checkPolicies(ctx, tx, securedTable.requireUpdate)
+	}
+	return s.checkPolicies(ctx, tx, func(t securedTable) error { return s.db.checkUpdatable(ctx, tx, t) })
 }
 
 // checkPolicies calls check for each table with row-level security that the statements update.
@@ -151,7 +168,7 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 			return err
 		}
 		for _, t := range secured {
-			if !stmt.Has("WHERE") && t.allows("UPDATE") { // an UPDATE that reads no column needs no SELECT policy
+			if !stmt.Has("WHERE", "MERGE") && t.allows("UPDATE") { // an UPDATE that reads no column needs no SELECT policy
 				continue
 			}
 			if err := check(t); err != nil {

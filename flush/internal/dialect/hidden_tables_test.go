@@ -3,6 +3,7 @@ package dialect_test
 import (
 	"database/sql"
 	"errors"
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -11,7 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -126,6 +126,7 @@ func TestUpdateOfHiddenTablePausesItsMapping(t *testing.T) {
 			s.assertHidden(s.update(missingID), tt.write, "generated update")
 			s.assertHidden(s.run(missingID, updateByID), tt.write, "sql")
 			s.assertHidden(s.run(missingID, "WITH u AS (UPDATE ONLY public.T SET n = 1 WHERE id = :id) SELECT"), tt.write, "WITH")
+			s.assertHidden(s.run(missingID, "MERGE INTO t USING (SELECT) AS v ON id = :id WHEN MATCHED THEN UPDATE SET n = 1"), tt.write, "MERGE")
 			s.assertHidden(s.db.ProbeWrite(t.Context(), s.pool, s.table), tt.probe, "probe")
 			s.assertHidden(s.statements(updateByID).Probe(t.Context(), s.pool), tt.probe, "probe of sql")
 		})
@@ -159,6 +160,26 @@ func TestSlowSearchForAVisibleRowIsAbandoned(t *testing.T) {
 	assert.Equal(t, storetest.QueryValue[int](t, s.owner, "SELECT last_value FROM searches"), 1)
 }
 
+func TestSlowSearchDoesNotEndAPause(t *testing.T) {
+	t.Parallel()
+	const define = "CREATE OR REPLACE FUNCTION is_visible() RETURNS bool LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(%d); RETURN false; END'"
+	s := newSecuredDB(t)
+	s.exec(enableSecurity, fmt.Sprintf(define, 0), "CREATE POLICY p ON t USING (is_visible())")
+	s.assertHidden(s.run(2, updateByID), "SELECT", "quick search")
+
+	s.exec(fmt.Sprintf(define, 3600))
+
+	s.assertHidden(s.run(2, updateByID), "SELECT", "slow search")
+}
+
+func TestRemedyNamesRestrictivePolicy(t *testing.T) {
+	t.Parallel()
+	s := newSecuredDB(t)
+	s.exec(enableSecurity, "CREATE POLICY p ON t USING (tenant = 'a')", "CREATE POLICY mfa ON t AS RESTRICTIVE USING (false)")
+
+	assert.ErrorContains(t, s.update(1), "first make sure that the restrictive policy mfa admits it")
+}
+
 func TestStatementsThatNeedNoOtherPolicyStillRun(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
@@ -167,6 +188,17 @@ func TestStatementsThatNeedNoOtherPolicyStillRun(t *testing.T) {
 	}{
 		{name: "no column is read", setup: "CREATE POLICY p ON t FOR UPDATE USING (true)", statements: []string{"UPDATE t SET n = :id"}},
 		{name: "policies are unreadable", setup: "REVOKE SELECT ON pg_policy FROM PUBLIC; CREATE POLICY p ON t USING (true)", statements: []string{updateByID}},
+		{
+			name:       "the update hides the last row",
+			setup:      "CREATE POLICY r ON t FOR SELECT USING (true); CREATE POLICY p ON t FOR UPDATE USING (n = 0) WITH CHECK (true)",
+			statements: []string{updateByID},
+		},
+		{
+			name: "a function selects a tenant",
+			setup: `CREATE POLICY p ON t USING (tenant = current_setting('app.tenant', true));
+				CREATE FUNCTION become(text) RETURNS text LANGUAGE sql AS $$SELECT set_config('app.tenant', $1, true)$$`,
+			statements: []string{"SELECT become('a')", updateByID, "SELECT become('b')"},
+		},
 		{
 			name:  "the mapping selects a tenant",
 			setup: "CREATE POLICY p ON t USING (tenant = current_setting('app.tenant', true))",
@@ -197,7 +229,7 @@ func TestHiddenTableIsNotReadAsEmpty(t *testing.T) {
 	s.assertHidden(check(), "SELECT", "no policy")
 
 	s.exec("CREATE POLICY p ON t USING (tenant = 'b')", "ANALYZE t")
-	redistest.WaitFor(t, "the statistics show the hidden row", func() bool { return check() != nil })
+	s.assertHidden(check(), "SELECT", "the policy shows no row")
 
 	s.exec("ALTER POLICY p ON t TO @role")
 	s.assertHidden(check(), "", "the policy names the role")
@@ -205,6 +237,14 @@ func TestHiddenTableIsNotReadAsEmpty(t *testing.T) {
 	s.exec("DROP TABLE t; CREATE TABLE t (tenant text); GRANT ALL ON t TO @role", enableSecurity,
 		"CREATE POLICY p ON t USING (tenant = 'b')")
 	s.assertHidden(check(), "", "empty table")
+
+	s.exec("DROP POLICY p ON t; CREATE POLICY p ON t FOR INSERT WITH CHECK (true)")
+	s.assertHidden(check(), "", "empty table that only allows inserts")
+
+	s.exec("DROP TABLE t; CREATE TABLE t (tenant text) PARTITION BY LIST (tenant); GRANT ALL ON t TO @role",
+		"CREATE TABLE t_a PARTITION OF t DEFAULT; INSERT INTO t VALUES ('a')", enableSecurity,
+		"CREATE POLICY p ON t USING (tenant = 'b')")
+	s.assertHidden(check(), "SELECT", "partitioned table")
 }
 
 func TestHiddenOwnTablesComeWithWorkingPolicies(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 // A policy is a row-level security policy that applies to this user.
 type policy struct {
+	quotedName   string
 	command      string // SELECT, INSERT, UPDATE, DELETE or ALL
 	condition    string // its USING expression
 	isPermissive bool   // it admits rows, whereas a restrictive policy only filters them
@@ -15,8 +16,10 @@ type policy struct {
 
 func (p policy) admits(command string) bool {
 	coversRows := p.condition != "" || command == "INSERT" // WITH CHECK alone admits no existing row
-	return p.isPermissive && coversRows && (p.command == command || p.command == "ALL")
+	return p.isPermissive && coversRows && p.appliesTo(command)
 }
+
+func (p policy) appliesTo(command string) bool { return p.command == command || p.command == "ALL" }
 
 // A securedTable is a table whose row-level security applies to this user.
 type securedTable struct {
@@ -45,13 +48,19 @@ func (t securedTable) isOpenFor(command string) bool {
 
 // hiddenError returns the error that pauses a mapping until its table has a policy for the command.
 func (t securedTable) hiddenError(command string) error {
+	remedy := "run " + t.remedy
+	restricts := func(p policy) bool { return !p.isPermissive && p.appliesTo(command) }
+	if i := slices.IndexFunc(t.policies, restricts); i >= 0 {
+		// No other policy overrides it. On its own, the new one would only end the pause.
+		remedy = "first make sure that the restrictive policy " + t.policies[i].quotedName + " admits it, and then " + remedy
+	}
 	return schemaError{fmt.Errorf("row-level security doesn't let this role %s any row of %s; "+
-		"if the role is dedicated to the flush, run %s", command, t.quotedName, t.remedy)}
+		"if the role is dedicated to the flush, %s", command, t.quotedName, remedy)}
 }
 
-// require returns an error for the first of the commands that has no policy.
-func (t securedTable) require(commands ...string) error {
-	for _, command := range commands {
+// requireUpdate returns an error if a policy that updates need is missing.
+func (t securedTable) requireUpdate() error {
+	for _, command := range []string{"SELECT", "UPDATE"} {
 		if !t.allows(command) {
 			return t.hiddenError(command)
 		}
@@ -63,5 +72,5 @@ func (t securedTable) require(commands ...string) error {
 type rowSearch struct {
 	canRead   bool
 	canUpdate bool // only set if the search is for an update
-	hasRows   bool // according to the server's statistics, which ignore policies
+	hasRows   bool // according to the server's statistics, which ignore policies; not set for an update
 }

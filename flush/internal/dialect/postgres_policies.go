@@ -17,13 +17,19 @@ FROM unnest($1::text[]) AS t
 WHERE row_security_active(to_regclass(t)) AND has_table_privilege('pg_catalog.pg_policy', 'SELECT')`
 
 // postgresPoliciesQuery selects the policies of table $1 that apply to this user. Role 0 is PUBLIC.
-const postgresPoliciesQuery = `SELECT
+const postgresPoliciesQuery = `SELECT quote_ident(polname),
   CASE polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE' WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
   coalesce(pg_get_expr(polqual, polrelid), ''), polpermissive, 0 <> ALL (polroles)
 FROM pg_policy
 WHERE polrelid = to_regclass($1::text)
   AND EXISTS (SELECT FROM unnest(polroles) AS r WHERE CASE WHEN r = 0 THEN true ELSE pg_has_role(r, 'USAGE') END)
 ORDER BY polname`
+
+// postgresHasRows tests whether table $1 or one of its partitions has rows, whatever the policies show. After a reset
+// of the statistics, only its size tells.
+const postgresHasRows = `EXISTS (
+  SELECT FROM (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text))) AS r (id)
+  WHERE pg_stat_get_live_tuples(id) > 0 OR (pg_relation_size(id) > 0 AND pg_stat_get_tuples_inserted(id) = 0))`
 
 func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...string) ([]securedTable, error) {
 	if len(quotedNames) == 0 {
@@ -54,7 +60,7 @@ func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...str
 func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) error {
 	scan := func(rows *sql.Rows) error {
 		var p policy
-		err := rows.Scan(&p.command, &p.condition, &p.isPermissive, &p.namesUser)
+		err := rows.Scan(&p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser)
 		t.policies = append(t.policies, p)
 		return err
 	}
@@ -70,14 +76,15 @@ func (postgres) searchRows(
 		return rowSearch{}, false, err
 	}
 
-	// Any locking clause applies the UPDATE policies too. This one blocks no update of the application.
-	canUpdate := "false"
-	if lock == updateLock {
-		canUpdate = "EXISTS (SELECT FROM " + quotedName + " FOR KEY SHARE)"
+	searchErr := query(ctx, tx, scanInto(&found.canRead), "SELECT EXISTS (SELECT FROM "+quotedName+")")
+	switch {
+	case searchErr != nil:
+	case lock == noLock:
+		searchErr = query(ctx, tx, scanInto(&found.hasRows), "SELECT "+postgresHasRows, quotedName)
+	case found.canRead:
+		// Any locking clause applies the UPDATE policies too. This one blocks no update of the application.
+		searchErr = query(ctx, tx, scanInto(&found.canUpdate), "SELECT EXISTS (SELECT FROM "+quotedName+" FOR KEY SHARE)")
 	}
-	text := "SELECT EXISTS (SELECT FROM " + quotedName + "), " + canUpdate +
-		", pg_stat_get_live_tuples(to_regclass($1::text)) > 0"
-	searchErr := query(ctx, tx, scanInto(&found.canRead, &found.canUpdate, &found.hasRows), text, quotedName)
 
 	if _, err := tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT lockkeeper_search"); err != nil {
 		return rowSearch{}, false, err

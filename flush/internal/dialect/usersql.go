@@ -77,6 +77,8 @@ type Statements struct {
 	params []Column
 	parsed []*usersql.Statement
 	bound  atomic.Pointer[timedBinding]
+
+	hasPassedPolicies atomic.Bool // the last Run wasn't stopped by row-level security
 }
 
 // A binding is the user's statements in the form that is sent to the driver, which depends on the schema and the
@@ -114,7 +116,7 @@ func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
 				return usersql.InStatement(i, err)
 			}
 		}
-		return s.checkPolicies(ctx, q, func(t securedTable) error { return t.require("SELECT", "UPDATE") })
+		return s.checkPolicies(ctx, q, securedTable.requireUpdate)
 	})
 }
 
@@ -155,12 +157,20 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 	if err != nil {
 		return err
 	}
+	if !s.hasPassedPolicies.Load() {
+		// Look for a visible row before the statements run too, because they may hide the rows that they update.
+		if err := s.checkUpdatable(ctx, tx); err != nil {
+			return err
+		}
+	}
 	if err := bound.run(ctx, tx, rows, locking); err != nil {
 		return err
 	}
 
 	// This comes last, because the statements' table locks now keep the policies from changing.
-	return s.checkPolicies(ctx, tx, func(t securedTable) error { return s.db.checkUpdatable(ctx, tx, t) })
+	err = s.checkUpdatable(ctx, tx)
+	s.hasPassedPolicies.Store(err == nil)
+	return err
 }
 
 // bindUnlessCached returns the cached binding, or a new one if it is missing or has expired.

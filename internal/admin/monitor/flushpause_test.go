@@ -7,6 +7,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
+func TestHiddenTableGetsAdviceToAddPolicy(t *testing.T) {
+	pause := flush.Pause{Table: "post", Auto: true, Retries: true, Reason: "row-level security doesn't let this role SELECT any row"}
+
+	state := flushWithStatus(flush.Status{Pauses: []flush.Pause{pause}}).States[0]
+
+	assert.Equal(t, state.Do.String(), "add the policy named in the error")
+}
+
 func TestMissingColumnGetsNoAdviceToMigrate(t *testing.T) {
 	for _, tt := range []struct{ name, reason string }{
 		{name: "table check", reason: `table "post" has no column "views": did you mean "view_count"?`},
