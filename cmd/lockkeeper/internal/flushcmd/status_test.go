@@ -190,7 +190,7 @@ func TestStatusPrintsEverySection(t *testing.T) {
 	s.Parked = 3
 	s.Held = []flush.Held{{Table: "tag", Keys: 30, Oldest: 8 * time.Second}}
 	s.Pauses = []flush.Pause{{
-		Table: "tag", Reason: "no such\ncolumn", By: "web-2/77", Since: clitest.Now.Add(-time.Minute),
+		Table: "tag", Reason: "no such\ntable", By: "web-2/77", Since: clitest.Now.Add(-time.Minute),
 		Auto: true, Retries: true,
 	}}
 	s.Members[0].Refused = 1
