@@ -101,19 +101,24 @@ func (r *reader) flushFrameworkCounter(b block) {
 	assert.Equal(r, r.mustRun("sqlite3 "+database+" 'SELECT views FROM "+table+"'"), "1001\n", b.file)
 }
 
+// workerRole is how the flush guide's block with the worker's role and privileges starts.
+const workerRole = "-- migrate needs CREATE"
+
 // moveToOwnDatabase follows the flush guide's "Move to your own database".
 func (r *reader) moveToOwnDatabase() {
 	r.Helper()
-	url := r.machine.database.NewDatabase(r.T)
-	psql := "psql -At '" + url + "' -c "
-	r.mustRun(psql + "'CREATE TABLE articles (id bigint PRIMARY KEY, views bigint); INSERT INTO articles VALUES (7, 50)'")
+	const psql = "psql -At -h 127.0.0.1 -U lockkeeper -v ON_ERROR_STOP=1 "
+	r.mustRun(psql + "postgres -c 'CREATE DATABASE blog'")
+	r.mustRun(psql + "blog -c 'CREATE TABLE articles (id bigint PRIMARY KEY, views bigint); INSERT INTO articles VALUES (7, 50)'")
 
 	r.mustRun("lockkeeper flush forget views --yes")
-	r.setDatabase("views.yaml", url)
+	r.write("role.sql", findBlock(r.T, flushGuide, workerRole))
+	r.mustRun(psql + "blog -f role.sql")
+	r.setDatabase("views.yaml", r.machine.localize.Replace("postgres://blog_flusher@localhost:5432/blog"))
 	r.mustRun("redis-cli INCR views:7")
 	r.flushOnce("views.yaml")
 
-	assert.Equal(r, r.mustRun(psql+"'SELECT views FROM articles'"), "51\n")
+	assert.Equal(r, r.mustRun(psql+"blog -c 'SELECT views FROM articles'"), "51\n")
 }
 
 func (r *reader) setDatabase(file, url string) {
