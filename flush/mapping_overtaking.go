@@ -23,24 +23,32 @@ func setOvertaking(routes route.Routes, mappings []Mapping) {
 			continue
 		}
 		r.MayOvertake = routes.Filter(func(other *route.Route) bool {
-			isOrdered := slices.Contains(r.After, other) || slices.Contains(other.After, r)
-			return other.TableUse.InsertsAny(r.TableUse.Needed) && !isOrdered && other.Reader() != r.Reader()
+			deletesFirst := slices.Contains(other.After, r) && other.TableUse.InsertsAny(r.TableUse.Deleted)
+			return other.TableUse.InsertsAny(r.TableUse.Needed) && !slices.Contains(r.After, other) && !deletesFirst
 		})
 	}
 }
 
-// describeOvertaking returns the finding for a route with MayOvertake.
-func describeOvertaking(r *route.Route) flushstate.Finding {
+// describeOvertaking returns the finding for a mapping whose route r has MayOvertake.
+func (m *Mapping) describeOvertaking(r *route.Route) flushstate.Finding {
 	// A mirror or a counter usually finds rows that the application has inserted, so it is no evidence of a mistake.
 	createsRows := func(other *route.Route) bool { return other.Take && !other.TableUse.Accumulates }
 	isWarning := slices.ContainsFunc(r.MayOvertake, createsRows)
 	names := strings.Join(r.MayOvertake.Names(), ", ")
 
-	remedy := "set after: [" + names + "], which causes frequent scans, and lets entries expire while they wait"
+	after := strings.Join(slices.Concat(m.After, r.MayOvertake.Names()), ", ")
+	remedy := "set after: [" + after + "], which causes frequent scans, and lets entries expire while they wait"
+	for _, other := range r.MayOvertake {
+		if other.Reader() == r.Reader() {
+			remedy = "give " + other.Name + " its own Redis key, and " + remedy
+		} else if slices.Contains(other.After, r) {
+			remedy = "remove after from " + other.Name + ", and " + remedy
+		}
+	}
 	losesRows := func(other *route.Route) bool { return other.TableUse.InsertsAny(r.TableUse.Deleted) }
 	switch {
 	case slices.ContainsFunc(r.MayOvertake, losesRows):
-		remedy = "put both kinds of event into one list or hash; or, if a deleted row is never inserted again, " + remedy
+		remedy = "put both kinds of event into one list, or one hash field per row; or, if a deleted row is never inserted again, " + remedy
 	case r.TableUse.IsPlainUpdate:
 		remedy = "replace sql with write: update, which waits for the row; or " + remedy
 	}
@@ -55,7 +63,7 @@ func describeOvertaking(r *route.Route) flushstate.Finding {
 		Code:        flushstate.CodeOrder,
 		IsWarning:   isWarning,
 		Problem:     "its sql can run before " + names + " has inserted the row that it needs",
-		Consequence: "that entry changes nothing and is discarded",
+		Consequence: "the entry is consumed without seeing that row",
 		Remedy:      remedy,
 	}
 }

@@ -22,6 +22,8 @@ func TestOvertakingIsReported(t *testing.T) {
 		Keys: "hits:{id}", Source: flush.Strings, Take: true, Table: "items",
 		Key: id, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
 	}
+	reversed := newItems()
+	reversed.After = []string{"changes"}
 	sqlCounter := sqlQueue("items", "INSERT INTO items VALUES (:id, 1) ON CONFLICT (id) DO UPDATE SET n = items.n + 1")
 
 	tests := []struct {
@@ -34,13 +36,16 @@ func TestOvertakingIsReported(t *testing.T) {
 		{name: "update", inserter: newItems(), sql: update, want: []string{"write: update", "after: [items]", warning}},
 		{
 			name: "conditional update", inserter: newItems(), sql: update + " AND n < 5",
-			want: []string{"discarded: set after: [items]", "frequent scans", "expire", warning},
+			want: []string{"that row: set after: [items]", "frequent scans", "expire", warning},
 		},
 		{
 			name: "delete", inserter: newItems(), sql: "DELETE FROM `items` WHERE id = :id",
-			want: []string{"discarded: put both kinds of event into one list or hash", warning},
+			want: []string{"that row: put both kinds of event into one list", warning},
 		},
 		{name: "after", inserter: newItems(), sql: update, after: []string{"items"}},
+		{name: "after another", inserter: newItems(), sql: update, after: []string{"other"}, want: []string{"after: [other, items]"}},
+		{name: "reversed order", inserter: reversed, sql: update, want: []string{"remove after from items, and set", warning}},
+		{name: "delete, then insert", inserter: reversed, sql: "DELETE FROM items WHERE id = :id"},
 		{name: "MySQL comment", inserter: newItems(), sql: "DELETE FROM other WHERE id = :id # not JOIN items"},
 		{name: "mirror", inserter: mirror, sql: update, want: []string{note}},
 		{name: "counter", inserter: counter, sql: update, want: []string{note}},
@@ -48,14 +53,26 @@ func TestOvertakingIsReported(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			descriptions, err := flush.Describe([]flush.Mapping{tt.inserter, sqlQueue("changes", tt.sql, tt.after...)})
+			mappings := []flush.Mapping{tt.inserter, sqlQueue("changes", tt.sql, tt.after...), sqlQueue("other", "SELECT :id")}
+			descriptions, err := flush.Describe(mappings)
 			require.NoError(t, err)
 
-			got := strings.Join(descriptions[1].Warnings, "\n")
+			got := strings.Join(flush.FindingsOf(mappings, 1), "\n")
+			assert.Equal(t, len(descriptions[1].Warnings) > 0, strings.Contains(got, warning), "Describe omits the note")
 			assert.Equal(t, got != "", len(tt.want) > 0, got)
 			for _, part := range tt.want {
 				assert.Contains(t, got, part)
 			}
 		})
 	}
+}
+
+func TestOvertakingWithinOneHashIsReported(t *testing.T) {
+	mappings := orderedItems()
+	for i, name := range []string{"changed:{id}", "new:{id}"} {
+		mappings[i].Keys, mappings[i].Source, mappings[i].Each = "events", flush.Hashes, &flush.Each{Name: name}
+	}
+	mappings[0].After = nil
+
+	assert.Contains(t, strings.Join(flush.FindingsOf(mappings, 0), "\n"), "give items its own Redis key, and set after")
 }

@@ -64,7 +64,7 @@ func (use *TableUse) add(s *Statement) {
 
 	if _, start, end := s.findSetClause(); start >= 0 && s.At(s.Verb).Is("INSERT") {
 		assignments := Statement{Tokens: s.Tokens[start:end]}
-		use.Accumulates = use.Accumulates || assignments.Has("+", "GREATEST", "MAX")
+		use.Accumulates = use.Accumulates || assignments.Has("+", "-", "GREATEST", "LEAST", "MAX", "MIN")
 	}
 }
 
@@ -120,19 +120,24 @@ func (s *Statement) tableAfter(i int) (TableName, bool) {
 }
 
 // plainUpdate matches the shape of a statement such as "UPDATE t SET a = :a, n = n + 1 WHERE id = :id".
-var plainUpdate = regexp.MustCompile(`^UPDATEn(\.n)?SET(,?n=(n\+)?v)+WHERE((AND)?n=v)+$`)
+var plainUpdate = regexp.MustCompile(`^UPDATEn(\.n)?SET(,?n=(s\+)?[pc])+WHERE((AND)?n=p)+$`)
 
-// shape returns the statement without spaces, with n for each name, and v for each parameter or constant.
+// shape returns the statement without spaces. It has p for a parameter, c for a constant, and n for a name, or s if
+// that is the same as the name before its "=".
 func (s *Statement) shape() string {
 	var shape strings.Builder
-	for _, t := range s.Tokens {
+	for i, t := range s.Tokens {
 		switch {
+		case t.Kind == Param:
+			shape.WriteString("p")
+		case s.At(i-1).Is("=") && strings.EqualFold(t.Text, s.At(i-2).Text):
+			shape.WriteString("s")
 		case t.Kind == Sign || t.Is("UPDATE", "SET", "WHERE", "AND"):
 			shape.WriteString(strings.ToUpper(t.Text))
 		case t.IsName() && !t.Is("TRUE", "FALSE"):
 			shape.WriteString("n")
 		default:
-			shape.WriteString("v")
+			shape.WriteString("c")
 		}
 	}
 	return shape.String()

@@ -55,7 +55,9 @@ func TestFindTableUse(t *testing.T) {
 func TestPlainUpdates(t *testing.T) {
 	for sql, want := range map[string]bool{
 		"update a set n = :n, s = 'x' where id = :id":        true,
-		"UPDATE s.a SET n = n + 1 WHERE id = :id AND k = 2":  true,
+		"UPDATE s.a SET n = n + 1 WHERE id = :id AND k = :n": true,
+		"UPDATE a SET n = m + 1 WHERE id = :id":              false,
+		"UPDATE a SET n = 1 WHERE id = :id AND s = 'new'":    false,
 		"UPDATE a SET n = :n WHERE id = :id AND n < :n":      false,
 		"UPDATE a SET n = lower(:n) WHERE id = :id":          false,
 		"UPDATE a SET n = :n WHERE id = :id; DELETE FROM b":  false,
