@@ -26,6 +26,7 @@ type transaction struct {
 	// These are set by run.
 	tx            *sql.Tx
 	beganAt       time.Time
+	ranUntil      time.Time    // when its commit began
 	blocksReaders bool         // its commit keeps all readers out
 	version       int64        // the version of the rows that it writes
 	skippedRowErr error        // a dialect.ErrSkipped to report after the commit
@@ -34,6 +35,7 @@ type transaction struct {
 
 // run is the body of the transaction, which sqlfence calls between BEGIN and its fencing check.
 func (t *transaction) run(ctx context.Context, tx *sql.Tx) error {
+	defer func() { t.ranUntil = time.Now() }()
 	t.tx = tx
 	t.beganAt = time.Now()
 	if err := t.beginTurn(ctx); err != nil {

@@ -23,8 +23,9 @@ type TxOptions struct {
 	// Step says how the transaction advances the job's checkpoint. It is nil if the job has none.
 	Step *dialect.CheckpointStep
 
-	// OnExclusive, which may be nil, gets the duration of a transaction whose commit has kept readers out.
-	OnExclusive func(took time.Duration)
+	// OnExclusive, which may be nil, gets the duration of a transaction whose commit has kept readers out, and how much of
+	// that the commit took.
+	OnExclusive func(took, commitTook time.Duration)
 
 	// keepsSessionLockWait is set by the Writer if the transaction calls a function that may hide a lock timeout.
 	keepsSessionLockWait bool

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestReadersTurnLength(t *testing.T) {
@@ -68,4 +70,38 @@ func TestRollbackJournalIsUnlockedBetweenCommits(t *testing.T) {
 		assert.GreaterOrEqual(t, start.Sub(previous), 10*writeTime)
 		previous = start
 	}
+}
+
+// A query delays each commit beyond the limit for a transaction, as a slow disk would. Fewer rows wouldn't help.
+func TestSlowCommitsDoNotShrinkTransactions(t *testing.T) {
+	t.Parallel()
+	const entries, queryTime = 200, 250 * time.Millisecond
+	var application *sql.DB
+	var queries sync.WaitGroup
+	defer queries.Wait()
+	var sizes []int
+	write := func(_ context.Context, _ *sql.Tx, rows []flush.Entry) error {
+		sizes = append(sizes, len(rows))
+		query, err := application.QueryContext(t.Context(), "SELECT * FROM sqlite_schema")
+		if err != nil {
+			return err
+		}
+		query.Next()
+		queries.Go(func() {
+			time.Sleep(queryTime)
+			_ = query.Close()
+		})
+		return nil
+	}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		Name: "log", Keys: "log", Source: flush.Lists, Take: true, Values: flushtest.Columns("n int64 value"), Func: write,
+	})
+	env.DB.SetMaxOpenConns(1)
+	env.Exec("PRAGMA journal_mode = DELETE")
+	application = flushtest.OpenDSN(t, "sqlite", storetest.QueryValue[string](t, env.DB, "SELECT file FROM pragma_database_list"))
+	env.DoMany(entries, func(i int) []any { return []any{"RPUSH", "log", i} })
+
+	env.RunPass()
+
+	assert.LessOrEqual(t, len(sizes), 7, sizes)
 }

@@ -24,6 +24,7 @@ type txResult struct {
 	transaction
 	took         time.Duration
 	exclusiveFor time.Duration // how long it had the database to itself, if its commit kept readers out
+	syncedFor    time.Duration // how much of that it waited for readers and the disk, which fewer rows wouldn't shorten
 	err          error
 }
 
@@ -50,9 +51,12 @@ func (s *Session) runTransaction(ctx context.Context, tx transaction) txResult {
 	checkpointUpdate := s.tracker.NextStep(tx.position)
 	result := txResult{transaction: tx}
 	ctx = sink.WithTxOptions(ctx, sink.TxOptions{
-		Limits:      tx.limits,
-		Step:        checkpointUpdate,
-		OnExclusive: func(took time.Duration) { result.exclusiveFor += took },
+		Limits: tx.limits,
+		Step:   checkpointUpdate,
+		OnExclusive: func(took, commitTook time.Duration) {
+			result.exclusiveFor += took
+			result.syncedFor += commitTook
+		},
 	})
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
