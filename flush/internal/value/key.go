@@ -8,7 +8,7 @@ import (
 
 // The length limits for the value of a primary key column. An InnoDB index holds 3072 bytes and reserves four per
 // character, so a primary key can have three text columns of this length. Only MySQL and MariaDB need the limits, but
-// they are enforced for every database.
+// a mapping that copies whole Redis keys enforces them for every database.
 const (
 	MaxKeyChars = 255 // of a Text, in code points
 	MaxKeyBytes = 255 // of a Bytes
