@@ -27,3 +27,17 @@ func ReadersTurnAfter(previous, locked, interval time.Duration, hasBacklog bool)
 	turn.record(&pendingBatch{Batch: &batch.Batch{}, isFull: hasBacklog}, txResult{exclusiveFor: locked})
 	return turn.take(interval)
 }
+
+// AgeDrops makes the drops so far look old enough for the next ones to count as repeats.
+func (s *Session) AgeDrops() {
+	for _, m := range s.drops.mappings {
+		for row, use := range m.history.dropped.rows {
+			use.first, use.last = use.first.Add(-repeatDelay), use.last.Add(-repeatDelay)
+			m.history.dropped.rows[row] = use
+		}
+		m.history.lastFound = m.history.lastFound.Add(-repeatDelay)
+	}
+}
+
+// ReviewDrops returns what WatchDrops would report at the given time.
+func (s *Session) ReviewDrops(now time.Time) []MissingRows { return s.drops.review(now) }
