@@ -37,6 +37,8 @@ type Job struct {
 	Interval time.Duration // how long an idle worker sleeps between passes
 	Log      *slog.Logger  // adds the job's name to every record
 
+	IsFromFile bool // the process is the lockkeeper command, not a Go program
+
 	// Command returns the command line of a flush subcommand for this job, to suggest in the log.
 	Command func(subcommand string) string
 

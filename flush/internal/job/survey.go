@@ -108,5 +108,7 @@ func (j *Job) WithSurvey(s *Survey) *Job {
 		Ledger:   j.Ledger,
 		Keys:     j.Keys,
 		survey:   s,
+
+		IsFromFile: j.IsFromFile,
 	}
 }

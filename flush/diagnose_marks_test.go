@@ -1,0 +1,87 @@
+package flush_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
+
+// useConfigFile makes the job's processes act as the lockkeeper command does.
+func useConfigFile(env *flushtest.Env) {
+	env.Config.FileCommand = func(subcommand string) string { return "lockkeeper flush " + subcommand }
+}
+
+// runUntilViews runs a worker until all articles have the given views.
+func runUntilViews(env *flushtest.Env, views string) {
+	env.T.Helper()
+	worker := env.StartWorker("a", env.Sink, nil)
+	defer worker.Stop()
+	env.WaitFor("the worker is active", worker.IsActive.Load)
+	env.WaitForRows("SELECT min(views) FROM article", views)
+	env.WaitForStatus("all marks are flushed", flushtest.IsFlushed)
+}
+
+func TestDiagnoseWarnsIfEditRemovesChangeDetection(t *testing.T) {
+	t.Parallel()
+	marked := withEdit(copyToArticles("views int64"), func(m *flush.Mapping) { m.Follow = false })
+	scanned := withEdit(marked, func(m *flush.Mapping) { m.Scan = time.Hour })
+	mark := "SADD " + flush.KeysOf("", flushtest.JobName).Changed + " a:1"
+
+	for _, tt := range []struct {
+		name        string
+		isGoProgram bool
+		once        string
+		restart     []flush.Mapping // runs before the edit
+		want        string
+	}{
+		{name: "never marked", want: "unmarked:article"},
+		{name: "never marked, and restarted", restart: []flush.Mapping{scanned}, want: "unmarked:article"},
+		{name: "marked", once: mark},
+		{name: "marked before a restart", once: mark, restart: []flush.Mapping{scanned}},
+		{name: "marked under another name", once: mark, restart: []flush.Mapping{scanned, addToArticles("l:{id}", "likes")}},
+		{name: "a Go program may scan by itself", isGoProgram: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), scanned)
+			if !tt.isGoProgram {
+				useConfigFile(env)
+			}
+			createArticles(env)
+			sendForEachID(env, "HSET a:# views 1001")
+			sendCommands(env, tt.once)
+			runUntilViews(env, "1001")
+			if tt.restart != nil {
+				env.EditMappings(tt.restart...)
+				runUntilViews(env, "1001")
+			}
+
+			assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(scanned))), "", "without the edit")
+			assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(marked))), tt.want)
+		})
+	}
+}
+
+func TestWorkerReportsRemovedChangeDetectionUntilFirstMark(t *testing.T) {
+	t.Parallel()
+	followed := copyToArticles("views int64")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), followed)
+	useConfigFile(env)
+	createArticles(env)
+	sendForEachID(env, "HSET a:# views 1001")
+	runUntilViews(env, "1001")
+	env.EditMappings(withEdit(followed, func(m *flush.Mapping) { m.Follow = false }))
+	listsUnmarked := func(want ...string) func(flush.Status) bool {
+		return func(s flush.Status) bool { return len(s.Members) == 1 && slices.Equal(s.Members[0].Unmarked, want) }
+	}
+
+	env.StartWorker("edited", env.Sink, nil)
+	env.WaitForStatus("the mapping is reported", listsUnmarked("article"))
+
+	env.SetMarked("a:1", "views", "1002")
+	env.WaitForStatus("the mark ends the report", listsUnmarked())
+	assert.Equal(t, listWarnings(diagnoseJob(env)), "")
+}
