@@ -1,7 +1,9 @@
 package flush_test
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -474,4 +476,34 @@ func TestRunningJobUnderAnotherPrefixIsReported(t *testing.T) {
 		worker.Stop()
 		assert.NotContains(t, summarize(diagnoseJob(live)), warning)
 	}, flushtest.ViewIncrements("v:{id}"))
+}
+
+func TestDiagnoseNamesMappingWhoseKeysItGaveUpOn(t *testing.T) {
+	testcost.Long(t, "waits for the search to give up")
+	t.Parallel()
+	for name, flushed := range map[string]string{"new": "", "has consumed before": "INCR player:1"} {
+		t.Run(name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewIncrements("player:{id}")).CreatePosts()
+			sendCommands(env, flushed)
+			env.ScanAndPass(env.NewSession())
+
+			findings, err := env.NewEngine(stalledSurveyConn{env.Conn}, nil).Diagnose(t.Context())
+
+			require.NoError(t, err)
+			assert.Equal(t, listWarnings(findings), "")
+			assert.True(t, slices.ContainsFunc(findings, func(f flush.Finding) bool { return f.Mapping == "post" }), findings)
+			assert.Contains(t, summarize(findings), "note incomplete")
+		})
+	}
+}
+
+// A stalledSurveyConn never answers a search for keys that resemble player:{id}.
+type stalledSurveyConn struct{ flushtest.NoDeadlineConn }
+
+func (c stalledSurveyConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if !slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "*") }) {
+		return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
 }

@@ -35,6 +35,18 @@ func (h *History) HasSameRows(r *route.Route) bool {
 	return h.recorded.SettingsHashes[former] == r.RowsHash && (!isKnown || m.Table == r.Table.Name)
 }
 
+// hasSameLookup reports whether a worker has run the mapping with the same patterns, table and primary key. The record
+// of an older release doesn't show an edit of the primary key.
+func (h *History) hasSameLookup(r *route.Route) bool {
+	former := h.formerNames[r]
+	if hash, isKnown := h.recorded.LookupHashes[former]; isKnown {
+		return hash == r.LookupHash
+	}
+	m, isKnown := h.meanings[former]
+	current := configguard.Of(r)
+	return isKnown && m.Table == current.Table && m.Keys == current.Keys && m.Names == current.Names
+}
+
 // hasSameChangedSet reports false if the mapping is known to have run with another changed set, or with none.
 func (h *History) hasSameChangedSet(r *route.Route) bool {
 	m, isKnown := h.meanings[h.NameOf(r)]

@@ -33,13 +33,17 @@ func (d *Diagnosis) explainNoKeys(ctx context.Context, r *route.Route) {
 
 	gaveUp := errors.Is(d.Survey.Err, job.ErrGaveUp)
 	hasFailed := d.Survey.Err != nil && !gaveUp
-	hasConsumedAll := r.Take && hasMatched
-	if hasFailed || hasConsumedAll {
+	mayHaveMissedKeys := gaveUp && !pattern.IsFixed()
+	mayHaveConsumedAll := r.Take && hasMatched
+	if mayHaveConsumedAll && mayHaveMissedKeys {
+		d.add(r, flushstate.KindIncomplete, flushstate.Finding{Problem: "its data wasn't checked, because the search for its keys gave up"})
+	}
+	if hasFailed || mayHaveConsumedAll {
 		return
 	}
 
 	problem := fmt.Sprintf("no key matches %q", pattern.Text)
-	if gaveUp && !pattern.IsFixed() {
+	if mayHaveMissedKeys {
 		problem += fmt.Sprintf(" among those scanned in %s", job.MaxSearch)
 	}
 	d.add(r, flushstate.KindNoKeys, flushstate.Finding{

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // The limits of a sample.
@@ -121,4 +122,32 @@ func (rc *Reconciler) EachSampledEntry(
 		return rc.eachStored(ctx, r.Table, changes, visitFirstRow)
 	})
 	return ignoreStop(err)
+}
+
+// SampleItems returns the first items of the given Redis keys, for a mapping that doesn't read whole hashes.
+func (rc *Reconciler) SampleItems(ctx context.Context, r *route.Route, keys []string) (items []rows.Item, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+
+	// The change for a Redis key that is copied whole doesn't keep its items.
+	if isCopiedWhole := !r.IsPaged && !r.Take && r.Mapper.Type != rows.Stream; isCopiedWhole {
+		values, err := rc.readFirstValues(ctx, r.Reader(), keys)
+		for i, v := range values {
+			items = rows.AppendItems(items, v.Type, keys[i], v.Texts)
+		}
+		return items, err
+	}
+
+	err = rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
+		if len(items) >= sampleEntries {
+			return errStopWalk
+		}
+		for _, change := range v.changesOf(r) {
+			if change.Item != nil {
+				items = append(items, *change.Item)
+			}
+		}
+		return nil
+	})
+	return items, ignoreStop(err)
 }

@@ -27,12 +27,11 @@ func IsRespelled(field, name string) bool { return isRespelling(name, normalizeN
 
 // isRespelling reports whether name differs from a normalized field only in case and separators, including dots.
 func isRespelling(name, normalField string) bool {
-	if normalizeName(name) == normalField {
-		return true
-	}
-	withoutDots := strings.ReplaceAll(name, ".", "_")
-	return normalizeName(withoutDots) == normalField
+	return normalizeName(name) == normalField || normalizePath(name) == normalField
 }
+
+// normalizePath is like normalizeName, but also treats dots as separators.
+func normalizePath(path string) string { return normalizeName(strings.ReplaceAll(path, ".", "_")) }
 
 // isWrappedName reports whether a name has quotes or binary data, which suggests that a serializer wrote it.
 func isWrappedName(name string) bool {
