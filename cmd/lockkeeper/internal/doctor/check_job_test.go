@@ -94,6 +94,43 @@ func TestDoctorAcceptsCrontabWithoutJobs(t *testing.T) {
 	assert.NotContains(t, fmt.Sprint(report), "no scheduler")
 }
 
+func TestDoctorWarnsOfPercentThatBreaksCommand(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	for _, tt := range []struct {
+		name, command string
+		isBroken      bool
+	}{
+		{name: "inside a substitution", command: `echo $(date +%F)`, isBroken: true},
+		{name: "inside quotes", command: `echo "100% done"`, isBroken: true},
+		{name: "escaped", command: `echo $(date +\%F)`},
+		{name: "standard input", command: `cat%it's done`},
+		{name: "in a comment", command: `echo done # it's 100% safe`},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			crontab := clitest.WriteFile(t, "jobs", "CRON_TZ=UTC\n0 1 * * * true\n0 2 * * * "+tt.command+"\n")
+
+			report := diagnose(t, cli.ExitOK, "--crontab", crontab, "--redis", server.URL())
+
+			var codes []string
+			for _, f := range report.Findings {
+				if f.Check == "job" && f.Level == doctor.Warning {
+					codes = append(codes, string(f.Code))
+				}
+			}
+			if !tt.isBroken {
+				assert.Len(t, codes, 0)
+				return
+			}
+
+			require.Len(t, codes, 1)
+			assert.Contains(t, codes[0], "percent:echo-")
+			accepted := clitest.Run(t, "doctor", "--crontab", crontab, "--redis", server.URL(), "--ignore", codes[0])
+			accepted.Assert(t, cli.ExitOK, "1 accepted warning", "")
+		})
+	}
+}
+
 func TestStrictDoctorPassesAfterFailedRun(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes"))
