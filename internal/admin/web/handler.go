@@ -3,6 +3,7 @@ package web
 import (
 	"log/slog"
 	"net/http"
+	"net/url"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
@@ -74,7 +75,10 @@ func Handler(cfg Config) http.Handler {
 	}
 
 	inside.Handle("GET "+Checks, ChecksHandler(cfg.Collector))
-	inside.HandleFunc("GET /check", func(w http.ResponseWriter, _ *http.Request) { redirect(w, "check/", http.StatusTemporaryRedirect) })
+	inside.HandleFunc("GET /check", func(w http.ResponseWriter, r *http.Request) {
+		target := url.URL{Path: "check/", RawQuery: r.URL.RawQuery}
+		redirect(w, target.String(), http.StatusTemporaryRedirect)
+	})
 	if cfg.Metrics != nil {
 		inside.Handle("GET /metrics", cfg.Metrics)
 	}
