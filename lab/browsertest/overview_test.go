@@ -2,8 +2,11 @@ package browsertest
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
+	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -190,4 +193,55 @@ func TestStripShowsRunInProgress(t *testing.T) {
 	redis.Do(t, "DEL", "lockkeeper:schedule:{nightly}:state")
 	waitForCount(t, tab, reportRow+" .strip a", 0)
 	waitForCount(t, tab, reportRow+" .strip .good", 1)
+}
+
+// Missing rows replace OK in the banners and the job's row, while scripts and the default checks see a healthy job.
+func TestBannerShowsMissingRowsUntilTheyExist(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	path := filepath.Join(t.TempDir(), "blog.db")
+	db, err := sql.Open("sqlite", path+"?_pragma=busy_timeout(60000)")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	_, err = db.Exec("CREATE TABLE posts (id INTEGER PRIMARY KEY, views INTEGER, likes INTEGER); INSERT INTO posts VALUES (1, 0, 0)")
+	require.NoError(t, err)
+	file := binarytest.WriteFile(t, "blog.yaml", `job: blog
+interval: 100ms
+database: sqlite:`+path+`
+mappings:
+  - {name: views, keys: "views:{id}", source: string, take: true, table: posts, write: update, no_row: drop,
+     key: {id: int64}, columns: {views: {type: int64, merge: add}}}
+  - {name: likes, keys: "likes:{id}", source: string, take: true, table: posts, write: update, no_row: drop,
+     key: {id: int64}, columns: {likes: {type: int64, merge: add}}}
+`)
+	visit := func() {
+		redis.Do(t, "EVAL", "redis.call('INCR', 'likes:1'); for id = 1, 30 do redis.call('INCR', 'views:' .. id) end", "0")
+	}
+	visit()
+	worker := binarytest.Start(t, nil, "flush", "run", "--migrate", "-f", file, "--redis", redis.URL())
+	dashboard := binarytest.Serve(t, redis.URL())
+	waitForBanner := func(state string) {
+		waitUntil(t, tab, "the banner says "+state, fmt.Sprintf(`document.querySelector("h1 b").textContent === %q`, state))
+	}
+
+	redistest.WaitFor(t, "the worker logs the missing rows", func() bool {
+		visit()
+		return strings.Contains(worker.Stderr(), "drops nearly everything")
+	})
+	perform(t, tab, emulateDesktop(), chromedp.Navigate(dashboard.URL+"/flush/blog"))
+	waitForBanner("ROWS MISSING")
+	perform(t, tab, chromedp.Navigate(dashboard.URL))
+	waitForBanner("ROWS MISSING")
+	waitForStatus(t, tab, "#flush-blog", "rows missing")
+	dashboard.WaitForResponse("/check", http.StatusOK, "OK: nothing needs your attention")
+	dashboard.WaitForResponse("/check?strict=true", http.StatusServiceUnavailable, "ROWS MISSING: blog: mapping views")
+	metrics := dashboard.WaitForResponse("/metrics", http.StatusOK, `lockkeeper_flush_rows_missing{name="blog",table="views"} 1`)
+	assert.Contains(t, metrics, `lockkeeper_flush_rows_missing{name="blog",table="likes"} 0`)
+	assert.Contains(t, metrics, `lockkeeper_flush_ok{name="blog"} 1`)
+
+	_, err = db.Exec("INSERT INTO posts VALUES (2, 0, 0), (3, 0, 0)")
+	require.NoError(t, err)
+	visit()
+	waitForBanner("OK")
+	assert.Equal(t, strings.Count(worker.Stderr(), "drops nearly everything"), 1)
 }

@@ -91,6 +91,15 @@ groups:
           summary: Entries remain in Redis because they don't match mapping {{ $labels.table }} in flush job {{ $labels.name }}
           description: "Find the cause: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
+      # If a table is meant to have rows for only a few IDs, silence this alert for its name and table labels.
+      - alert: LockkeeperRowsMissing
+        expr: lockkeeper_flush_rows_missing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Mapping {{ $labels.table }} in flush job {{ $labels.name }} drops nearly everything, because its rows are missing
+          description: "Dropped values can't be recovered. See the counts: lockkeeper flush status {{ $labels.name }}"
+          runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/troubleshooting.md#rows-missing
       - alert: LockkeeperScanFailing
         expr: lockkeeper_flush_scan_failing == 1
         for: 1m

@@ -16,6 +16,7 @@ tests:
       - {series: 'lockkeeper_flush_restored{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_nothing_fits{name="players",table="views"}', values: 0x80}
       - {series: 'lockkeeper_flush_ignored_entries{name="players",table="views"}', values: 1x10 2x70}
+      - {series: 'lockkeeper_flush_rows_missing{name="players",table="views"}', values: 0x80}
       - {series: 'lockkeeper_flush_scan_failing{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_active{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_ready_standbys{name="players"}', values: 1x80}
@@ -39,6 +40,8 @@ tests:
       - {series: 'lockkeeper_flush_restored{name="orders"}', values: 1x80}
       - {series: 'lockkeeper_flush_nothing_fits{name="orders",table="views"}', values: 1x80}
       - {series: 'lockkeeper_flush_ignored_entries{name="orders",table="likes"}', values: 0+1x80}
+      - {series: 'lockkeeper_flush_rows_missing{name="orders",table="views"}', values: 0x80}
+      - {series: 'lockkeeper_flush_rows_missing{name="orders",table="likes"}', values: 1x80}
       - {series: 'lockkeeper_flush_scan_failing{name="orders"}', values: 1x80}
       - {series: 'lockkeeper_flush_active{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_active{name="orders"}', values: 1x80}
@@ -61,6 +64,14 @@ tests:
               summary: Flush job players is halted because Redis lost its data
               description: "Review the recovery options and what each discards: lockkeeper flush status players"
               runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
+      - alertname: LockkeeperRowsMissing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: orders, table: likes}
+            exp_annotations:
+              summary: Mapping likes in flush job orders drops nearly everything, because its rows are missing
+              description: "Dropped values can't be recovered. See the counts: lockkeeper flush status orders"
+              runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/troubleshooting.md#rows-missing
       - alertname: LockkeeperScanFailing
         eval_time: 45s # the next scan may succeed
         exp_alerts: []
@@ -78,6 +89,7 @@ tests:
           - {labels: '{alertname="LockkeeperRedisEmptied"}', value: 1}
           - {labels: '{alertname="LockkeeperRestored"}', value: 1}
           - {labels: '{alertname="LockkeeperEntriesDoNotFit"}', value: 2}
+          - {labels: '{alertname="LockkeeperRowsMissing"}', value: 1}
           - {labels: '{alertname="LockkeeperScanFailing"}', value: 1}
           - {labels: '{alertname="LockkeeperKeysParked"}', value: 1}
           - {labels: '{alertname="LockkeeperFlushStopped"}', value: 1}

@@ -1,7 +1,9 @@
 package monitor
 
 import (
+	"encoding/json"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -33,6 +35,56 @@ func TestIdleMappingsFailOnlyStrictChecks(t *testing.T) {
 			assert.Equal(t, overview.Check(), Verdict{OK: true, Text: "OK: nothing needs your attention"})
 			assert.Equal(t, strict.OK, tt.wantOK)
 			assert.Contains(t, strict.Text, tt.want)
+		})
+	}
+}
+
+// withMissingRows returns the status of a job whose mapping post drops nearly everything.
+func withMissingRows() flush.Status {
+	missing := []flush.MissingRows{{Mapping: "post", Missing: 97, Found: 3, Window: 15 * time.Minute}}
+	return flush.Status{Epoch: 1, Members: []flush.Member{{Epoch: 1, Ready: true, RowsMissing: missing}}}
+}
+
+func TestMissingRowsAreShownButFailOnlyStrictChecks(t *testing.T) {
+	job := NewFlush(Origin{}, "views", withMissingRows(), lockkeeper.State{Held: true}, now)
+	overview := overviewOf(job)
+
+	assert.Len(t, job.Summary(), 1)
+	assert.Equal(t, job.Summary()[0].Name, "ROWS MISSING")
+	assert.Equal(t, overview.Summary()[0].Name, "ROWS MISSING")
+	assert.Equal(t, job.BriefStatus().Word, "rows missing")
+	assert.Equal(t, job.BriefStatus().Mark, MarkNote)
+
+	assert.True(t, job.Health().OK)
+	assert.Contains(t, job.Health().Text, "OK: ")
+	assert.Equal(t, overview.Check(), Verdict{OK: true, Text: "OK: nothing needs your attention"})
+	encoded, err := json.Marshal(overview)
+	assert.NoError(t, err)
+	assert.NotContains(t, string(encoded), "ROWS MISSING")
+	assert.Contains(t, string(encoded), `"rows_missing":[{"mapping":"post","missing":97,"found":3,`)
+
+	assert.False(t, Strictness(true).Apply(job.Health(), job.Doubts()).OK)
+	assert.Contains(t, Strictness(true).Apply(overview.Check(), overview.Doubts()).Text, "ROWS MISSING: views: mapping post")
+}
+
+func TestMissingRowsRankBetweenFailuresAndRoutineDelays(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		edit func(*flush.Status)
+		want string
+	}{
+		{name: "parked keys", edit: func(s *flush.Status) { s.Parked = 1 }, want: StateParked},
+		{name: "catching up", edit: func(s *flush.Status) { s.Rewriting = true }, want: StateRowsMissing},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			status := withMissingRows()
+			tt.edit(&status)
+
+			job := NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)
+
+			assert.Len(t, job.Summary(), 2)
+			assert.Equal(t, job.BriefStatus().State, tt.want)
+			assert.Equal(t, overviewOf(job).Summary()[0].Name, tt.want)
 		})
 	}
 }

@@ -60,7 +60,7 @@ func (s *Schedule) mainState(job string) State {
 
 // mainState returns the job's most urgent state. A healthy job's routine delay counts as OK.
 func (s *Flush) mainState() State {
-	state := slices.MinFunc(s.States, compareUrgency)
+	state := slices.MinFunc(s.Summary(), compareUrgency)
 	isHealthy := s.Health().OK
 	if state.IsRoutine() && isHealthy {
 		return State{Name: StateOK}

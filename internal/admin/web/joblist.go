@@ -227,7 +227,7 @@ type flushTable struct {
 // flushJobs returns the selected page of an overview's flush jobs.
 func (f *jobFilter) flushJobs(o *monitor.Overview) flushTable {
 	byJob := make(map[string]urgency)
-	for _, state := range o.States {
+	for _, state := range o.Summary() {
 		if state.Kind == "flush" {
 			byJob[state.Of] = max(byJob[state.Of], urgencyOf(state))
 		}

@@ -13,7 +13,7 @@ func flushExamples() (examples []Example) {
 	add := func(name string, origin monitor.Origin, s flush.Status, lock lockkeeper.State) {
 		s.Epoch = 1
 		job := monitor.NewFlush(origin, "views", s, lock, now)
-		examples = append(examples, Example{Name: "flush: " + name, States: job.States, Flush: job})
+		examples = append(examples, Example{Name: "flush: " + name, States: job.Summary(), Flush: job})
 	}
 
 	inFile := monitor.FlushFile("views.yaml", time.Second)
@@ -96,6 +96,7 @@ func flushStatuses() map[string]flush.Status {
 		"overdue scan": withWorker(flush.Member{ScanDelays: map[string]time.Duration{"post": time.Hour}}),
 		"capture gap":  withWorker(flush.Member{Follow: &flush.FollowState{Method: "tracking", Gap: "EOF"}}),
 		"stale config": withWorker(flush.Member{Config: "edited"}),
+		"rows missing": withWorker(flush.Member{RowsMissing: []flush.MissingRows{{Mapping: "post", Missing: 97, Found: 3, Window: 15 * time.Minute}}}),
 	}
 }
 

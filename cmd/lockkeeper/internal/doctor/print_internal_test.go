@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
@@ -60,6 +61,7 @@ func TestVerdictNamesWhatWasNotVerified(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ kind, mapping, want string }{
 		{kind: flushstate.KindNoKeys, mapping: "articles", want: `could not verify "articles"`},
+		{kind: flushstate.KindIncomplete, mapping: "articles", want: `could not verify "articles"`},
 		{kind: flushstate.KindIncomplete, want: `could not verify "blog"`},
 		{kind: flushstate.KindExpiry, mapping: "sessions", want: "no problems found"},
 	} {
@@ -70,6 +72,16 @@ func TestVerdictNamesWhatWasNotVerified(t *testing.T) {
 			assert.Contains(t, report.verdict(), tt.want)
 		})
 	}
+}
+
+func TestVerdictNamesMappingWhoseRowsAreMissing(t *testing.T) {
+	t.Parallel()
+	worker := flush.Member{Epoch: 1, RowsMissing: []flush.MissingRows{{Mapping: "articles"}}}
+	status := flush.Status{Epoch: 1, Members: []flush.Member{worker}}
+	job := &FlushJob{Status: monitor.NewFlush(monitor.Origin{}, "blog", status, lockkeeper.State{Held: true}, time.Now())}
+	report := &Report{Verdict: Note, unverified: job.listUnverified()}
+
+	assert.Contains(t, report.verdict(), `could not verify "articles"`)
 }
 
 func TestVerdictSaysThatTheHealthCheckFails(t *testing.T) {

@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
@@ -58,6 +60,7 @@ var (
 	flushBacklog     = describe("flush_backlog_entries", "Lower bound on the number of entries in a take mapping's backlog. Absent if no worker is active.", "name", "table")
 	flushIgnored     = describe("flush_ignored_entries", "Number of keys, fields and members that the last scan left in Redis because they don't match the mapping.", "name", "table")
 	flushNothingFits = describe("flush_nothing_fits", "1 if the mapping's Redis keys exist, but none of their contents match the mapping.", "name", "table")
+	flushRowsMissing = describe("flush_rows_missing", "1 if the mapping keeps dropping the values of nearly all its rows. Absent if no worker is active.", "name", "table")
 	flushActive      = describeFlush("active", "1 if the job has an active worker.")
 	flushStandbys    = describeFlush("ready_standbys", "Number of standby workers ready to take over.")
 	flushLastPass    = describeFlush("last_pass_timestamp_seconds", "Unix time when a worker last completed a pass without errors.")
@@ -93,7 +96,7 @@ func (f *Fleet) Describe(out chan<- *prometheus.Desc) {
 		redisUp, redisRoundTrip, readable, locksHeld, locksWaiting, lockHeld, lockHolders, lockWaiting,
 		scheduleProcesses, jobOK, jobPaused, jobRunning, jobWaiting, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
 		flushOK, flushOldest, flushDirty, flushParked, flushPaused, flushEmptied, flushScanFails, flushActive, flushStandbys, flushLastPass, flushRefused,
-		flushLagLimit, flushRestored, flushBacklog, flushIgnored, flushNothingFits,
+		flushLagLimit, flushRestored, flushBacklog, flushIgnored, flushNothingFits, flushRowsMissing,
 	} {
 		out <- d
 	}
@@ -253,6 +256,13 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	for _, scan := range s.Scans() {
 		out.gauge(flushIgnored, float64(scan.Ignored), s.Job, scan.Table)
 		out.flag(flushNothingFits, scan.NothingFits, s.Job, scan.Table)
+	}
+
+	if w := s.Worker(); w != nil {
+		for _, m := range s.Mappings {
+			isMissing := slices.ContainsFunc(w.RowsMissing, func(rows flush.MissingRows) bool { return rows.Mapping == m.Name })
+			out.flag(flushRowsMissing, isMissing, s.Job, m.Name)
+		}
 	}
 
 	out.flag(flushActive, s.Active != nil && !s.Active.Foreign, s.Job)

@@ -107,7 +107,7 @@ func TestEveryStateLeadsAnExample(t *testing.T) {
 		monitor.StateNeverMatched, monitor.StateUnmarked, // only a strict check reports them
 	}
 	for _, o := range overviewsOfOneJob() {
-		covered = append(covered, o.State)
+		covered = append(covered, o.Summary()[0].Name)
 	}
 
 	files, err := filepath.Glob("../../../../internal/admin/monitor/*.go")
