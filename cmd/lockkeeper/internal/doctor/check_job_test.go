@@ -146,6 +146,21 @@ func TestStrictDoctorPassesAfterFailedRun(t *testing.T) {
 	assert.Contains(t, verdict, "the health check fails")
 }
 
+func TestDoctorWarnsIfEditRemovesFollow(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).Migrate()
+	edited := env.File
+	followed := strings.Replace(clitest.ReadFile(t, edited), "table: player\n", "table: player\n    follow: true\n", 1)
+	env.File = clitest.WriteFile(t, "followed.yaml", followed)
+	env.Server.Do(t, "HSET", "player:1", "name", "Ann")
+	clitest.Start(t, nil, env.Args("run")...).WaitForLog("term began")
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+
+	report := diagnose(t, cli.ExitOK, "-f", edited, "--redis", env.Server.URL())
+
+	assertFinding(t, report, "job", doctor.Warning, "player: Redis keys match this mapping, but the application has never marked")
+}
+
 func TestDoctorNotesParkedEntries(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings("")

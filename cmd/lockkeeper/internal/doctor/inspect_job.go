@@ -99,7 +99,9 @@ func (in *inspector) inspectSchedule(ctx context.Context) *Schedule {
 
 // newEngine returns an engine for the flush job that doesn't log.
 func (in *inspector) newEngine(sink *flushfile.Sink) (*flush.Engine, error) {
-	cfg := in.workload.flushJob.Flush()
+	job := in.workload.flushJob
+	cfg := job.Flush()
+	cfg.FileCommand = func(subcommand string) string { return job.Command(subcommand) }
 	cfg.Prefix = in.app.KeyPrefix()
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	return flush.New(in.conn, sink, cfg)
