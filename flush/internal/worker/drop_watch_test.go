@@ -37,7 +37,12 @@ func flushAndAge(env *flushtest.Env, session *flush.Session) {
 	env.T.Helper()
 	env.ScanAndPass(session)
 	stepper := newStepper(env, session)
-	stepper.retryAll(passesToParkOrphan)
+	// No number of passes is enough, because a slow search for parents delays the next search.
+	env.WaitFor("the backlog is empty", func() bool {
+		stepper.retryAll(passesToParkOrphan)
+		status := env.ReadStatus()
+		return status.Dirty+status.Waiting+status.Busy == 0
+	})
 	stepper.session.AgeDrops()
 }
 
