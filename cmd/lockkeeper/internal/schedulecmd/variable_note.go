@@ -3,6 +3,7 @@ package schedulecmd
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
@@ -16,8 +17,11 @@ var (
 	passwordHash = regexp.MustCompile(`\$(?:\d\w*|[a-z][a-z0-9-]*)[$:]|^(?:scrypt\$|bcrypt)`)
 
 	// interpreter matches a program that gives $ a meaning in its arguments.
-	interpreter = regexp.MustCompile(
-		`(?:^|/)(?:(?:a|ba|da|k|z|t?c|fi|pw)?sh|powershell|ssh|su|[gmn]?awk|perl|jq|envsubst|make)(?:\.exe)?$`)
+	interpreter = regexp.MustCompile(`(?:^|/)(?:pwsh|powershell|ssh|su|[gmn]?awk|perl|jq|envsubst|make)(?:\.exe)?$`)
+
+	// unixShell matches a program that does so only with shellCommandOption. A script file gets its arguments literally.
+	unixShell          = regexp.MustCompile(`(?:^|/)(?:a|ba|da|k|z|t?c|fi)?sh(?:\.exe)?$`)
+	shellCommandOption = regexp.MustCompile(`^-[A-Za-z]*c[A-Za-z]*$`)
 
 	// scriptOption matches an option after which other programs expect a script, as in psql -c or node -e.
 	scriptOption = regexp.MustCompile(`^(?:-[cer]|--command|--eval|--shell)$`)
@@ -71,6 +75,8 @@ func indexOfUnexpanded(args []string) int {
 		case looksUnexpanded(arg) && !isScript:
 			return i
 		case interpreter.MatchString(arg):
+			return -1
+		case unixShell.MatchString(arg) && slices.ContainsFunc(args[i+1:], shellCommandOption.MatchString):
 			return -1
 		}
 	}
