@@ -83,6 +83,7 @@ func TestMissingRowsRankBetweenFailuresAndRoutineDelays(t *testing.T) {
 			job := NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)
 
 			assert.Len(t, job.Summary(), 2)
+			assert.Equal(t, job.Summary()[0].Name, tt.want)
 			assert.Equal(t, job.BriefStatus().State, tt.want)
 			assert.Equal(t, overviewOf(job).Summary()[0].Name, tt.want)
 		})
