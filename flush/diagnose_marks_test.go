@@ -65,6 +65,39 @@ func TestDiagnoseWarnsIfEditRemovesChangeDetection(t *testing.T) {
 	}
 }
 
+func TestDiagnoseWarnsIfEditRemovesChangedSet(t *testing.T) {
+	t.Parallel()
+	marked := withEdit(copyToArticles("views int64"), func(m *flush.Mapping) { m.Follow = false })
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), withEdit(marked, func(m *flush.Mapping) { m.Changed = "dirty" }))
+	useConfigFile(env)
+	createArticles(env)
+	sendForEachID(env, "HSET a:# views 1001; SADD dirty #")
+	runUntilViews(env, "1001")
+
+	assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(marked))), "unmarked:article")
+}
+
+// Releases up to 0.14 flush marks without recording them, and so does a Go program, which stands in for one here.
+func TestStandbyDoesNotConcludeThatMarksAreMissing(t *testing.T) {
+	t.Parallel()
+	marked := withEdit(copyToArticles("views int64"), func(m *flush.Mapping) { m.Follow = false })
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), withEdit(marked, func(m *flush.Mapping) { m.Scan = time.Hour }))
+	createArticles(env)
+	sendForEachID(env, "HSET a:# views 1001; SADD "+flush.KeysOf("", flushtest.JobName).Changed+" a:#")
+	env.StartWorker("old", env.Sink, nil)
+	env.WaitForRows("SELECT min(views) FROM article", "1001")
+	env.WaitForStatus("all marks are flushed", flushtest.IsFlushed)
+
+	useConfigFile(env)
+	standby := env.StartWorker("new", env.Sink, nil)
+	env.WaitFor("the standby waits for the lock", func() bool {
+		queue, err := standby.Locks.Queue(t.Context(), flush.LockName(flushtest.JobName), 1)
+		return err == nil && len(queue.Waiters) > 0
+	})
+
+	assert.Equal(t, listWarnings(diagnoseJob(env.WithMappings(marked))), "")
+}
+
 func TestWorkerReportsRemovedChangeDetectionUntilFirstMark(t *testing.T) {
 	t.Parallel()
 	followed := copyToArticles("views int64")
