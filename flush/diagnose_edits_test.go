@@ -164,6 +164,8 @@ func TestDiagnoseWarnsOfTTLBelowInterval(t *testing.T) {
 	t.Parallel()
 	counters := addToArticles("v:{id}", "views")
 	scanned := withEdit(counters, func(m *flush.Mapping) { m.Scan = 24 * time.Hour })
+	scannedOften := withEdit(counters, func(m *flush.Mapping) { m.Scan = 20 * time.Minute })
+	followed := withEdit(counters, func(m *flush.Mapping) { m.Follow = true })
 	for _, tt := range []struct {
 		name       string
 		mapping    flush.Mapping
@@ -174,6 +176,9 @@ func TestDiagnoseWarnsOfTTLBelowInterval(t *testing.T) {
 		{name: "above", mapping: counters, each: "SET v:# 1 EX 7200"},
 		{name: "one above", mapping: counters, each: "SET v:# 1 EX 3000", once: "SET v:1 1 EX 7200"},
 		{name: "below a safety scan", mapping: scanned, each: "SET v:# 1 EX 7200"},
+		{name: "above a frequent scan", mapping: scannedOften, each: "SET v:# 1 EX 3000"},
+		{name: "below a frequent scan", mapping: scannedOften, each: "SET v:# 1 EX 1000", want: "short_ttl:article"},
+		{name: "with change capture", mapping: followed, each: "SET v:# 1 EX 3000"},
 		{name: "few keys", mapping: counters, once: "SET v:1 1 EX 3000"},
 		{name: "most keys have none", mapping: counters, each: "SET v:# 1 EX 3000; INCR v:10#; INCR v:20#"},
 	} {
