@@ -64,6 +64,45 @@ func TestDiagnoseWarnsIfChangedLookupFindsFewRows(t *testing.T) {
 	}
 }
 
+func TestDiagnoseWarnsIfNewMappingFindsFewParents(t *testing.T) {
+	t.Parallel()
+	queue := flush.Mapping{Keys: "q", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
+		Table: "visit", Write: flush.Insert, NoRow: flush.NoRowDrop, Columns: flushtest.Columns("article int64")}
+	parents := withEdit(copyToArticles("views int64"), func(m *flush.Mapping) { m.Write = flush.Upsert })
+
+	for _, tt := range []struct {
+		name     string
+		mappings []flush.Mapping
+		hasRun   bool
+		trigger  string
+		found    int // in addition to 20 orphans
+		want     string
+	}{
+		{name: "new", mappings: []flush.Mapping{queue}, found: 2, want: "no_row:visit"},
+		{name: "over a tenth have parents", mappings: []flush.Mapping{queue}, found: 3},
+		{name: "unedited", mappings: []flush.Mapping{queue}, hasRun: true},
+		{name: "the job inserts the parents", mappings: []flush.Mapping{parents, queue}},
+		{name: "a trigger inserts the parents", mappings: []flush.Mapping{queue},
+			trigger: "CREATE TRIGGER t BEFORE INSERT ON visit BEGIN INSERT OR IGNORE INTO article (id) VALUES (NEW.article); END"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mappings...)
+			createArticles(env)
+			env.Exec("CREATE TABLE visit (article bigint REFERENCES article (id))")
+			if tt.trigger != "" {
+				env.Exec(tt.trigger)
+			}
+			if tt.hasRun {
+				env.RunPass()
+			}
+			sendForEachID(env, `RPUSH q {"article":99#}`)
+			env.DoMany(tt.found, func(int) []any { return []any{"RPUSH", "q", `{"article":1}`} })
+
+			assert.Equal(t, listWarnings(diagnoseJob(env)), tt.want)
+		})
+	}
+}
+
 // removeLookupHashes makes the job's record of its mappings look like that of release 0.14.
 func removeLookupHashes(env *flushtest.Env) {
 	const script = `local record = cjson.decode(redis.call('HGET', KEYS[1], 'mappings'))
