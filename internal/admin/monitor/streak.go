@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -43,9 +44,14 @@ func (j ScheduledJob) healthyAge(h history, seen Age) Age {
 	return age
 }
 
-// succeedingAge returns the time since the first success after the last failure or missed tick.
+// succeedingAge returns the time since the first success after the last failure or missed tick, or the zero Age if
+// there has been none.
 func (j ScheduledJob) succeedingAge(h history) Age {
 	ticks := ticksOf(j.Job)
+	if ticks != nil && h.missedTickSinceLastRun(ticks, j.Job) {
+		return Age{}
+	}
+
 	for i := range h.runs {
 		run := &h.runs[i]
 		if run.Outcome != schedule.OK {
@@ -59,6 +65,22 @@ func (j ScheduledJob) succeedingAge(h history) Age {
 	}
 
 	return j.ageOfStreak(h.runs, true) // Redis may have dropped older runs
+}
+
+// missedTickSinceLastRun reports whether a tick went without a run between the last ended run and the run in progress,
+// or else the next tick.
+func (h history) missedTickSinceLastRun(ticks schedule.When, j *schedule.JobStatus) bool {
+	if len(h.runs) == 0 {
+		return false
+	}
+
+	last := h.runs[0]
+	if h.resumed.After(last.Ended) { // healthyAge accounts for the ticks that a pause skipped
+		last.Ended = h.resumed
+	}
+
+	upcoming := cmp.Or(j.Running, &schedule.Run{Scheduled: j.Next})
+	return h.missedTick(ticks, &last, upcoming)
 }
 
 // missedTick reports whether a tick went without a run between two consecutive runs. It doesn't count the ticks that a

@@ -39,11 +39,31 @@ func TestHealthyAge(t *testing.T) {
 	for _, tt := range []struct {
 		name, when string
 		runs       []schedule.Run
+		next       time.Time
+		running    *schedule.Run
 		timing     timing
 		seen, want Age
 	}{
 		{name: "every tick", when: hourly, runs: ranAt(0, 1, 2), want: atLeast(2)},
 		{name: "outage", when: hourly, runs: ranAt(0, 1, 5, 6), want: exactly(1)},
+		{name: "next tick is due", when: hourly, runs: ranAt(1, 2), next: now, want: atLeast(2)},
+		{name: "no run since an outage", when: hourly, runs: ranAt(1, 2), next: now.Add(time.Hour), want: Age{}},
+		{
+			name: "run in progress", when: hourly, runs: ranAt(1, 2),
+			running: &schedule.Run{Scheduled: now}, next: now.Add(time.Hour), want: atLeast(2),
+		},
+		{
+			name: "first run since an outage", when: hourly, runs: ranAt(2, 3),
+			running: &schedule.Run{Scheduled: now}, next: now.Add(time.Hour), want: Age{},
+		},
+		{
+			name: "no run since a pause", when: hourly, runs: ranAt(5, 6), next: now,
+			timing: timing{since: hoursAgo(0.5), resumed: hoursAgo(0.5)}, want: exactly(0.5),
+		},
+		{
+			name: "waiting for min_hold", when: hourly, runs: ranAt(2, 5), next: now,
+			timing: timing{minHold: 3 * time.Hour}, want: atLeast(5),
+		},
 		{name: "one missed night", when: "cron 0 13 * * * Europe/Berlin", runs: ranAt(0, 24, 72), want: exactly(24)},
 		{name: "weekend", when: "cron 0 13 * * MON-FRI Europe/Berlin", runs: ranAt(0, 24, 96), want: atLeast(96)},
 		{name: "unknown cron syntax", when: "cron 0 13 ? * * * UTC", runs: ranAt(0, 720), want: atLeast(720)},
@@ -64,7 +84,8 @@ func TestHealthyAge(t *testing.T) {
 		{name: "watched only recently", when: hourly, runs: ranAt(0, 1), seen: atLeast(0.25), want: atLeast(1)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			j := ScheduledJob{Schedule: &Schedule{At: now}, Job: &schedule.JobStatus{When: tt.when}}
+			job := &schedule.JobStatus{When: tt.when, Next: tt.next, Running: tt.running}
+			j := ScheduledJob{Schedule: &Schedule{At: now}, Job: job}
 
 			got := j.healthyAge(history{tt.runs, tt.timing}, tt.seen)
 
