@@ -244,7 +244,8 @@ func TestBacklogOfStatementsTakesFewRoundTrips(t *testing.T) {
 		if database.Kind != sqlfence.MySQL { // it gets a request for each row
 			db.fillBacklog()
 			update := db.runForBacklog(t.Context(), "UPDATE t SET total = total + 1 WHERE id = :id")
-			db.assertRoundTrips("update", roundTrips{postgres: 2, mariaDB: 7}, update)
+			// On PostgreSQL, one of them checks for row-level security, which would hide rows without an error.
+			db.assertRoundTrips("update", roundTrips{postgres: 3, mariaDB: 7}, update)
 			db.assertQuery("SELECT count(*) FROM t WHERE total = 1", "4900")
 		}
 	})
