@@ -10,11 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // These warnings depend on what the mapping was before a deploy, or on the job's own settings.
 
 func TestDiagnoseWarnsIfChangedLookupFindsFewRows(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	counters := withEdit(addToArticles("v:{id}", "views"), func(m *flush.Mapping) { m.NoRow = flush.NoRowDrop })
 	otherColumn := withEdit(counters, func(m *flush.Mapping) {

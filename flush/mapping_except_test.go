@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func withExcept(m flush.Mapping, exceptions ...string) flush.Mapping {
@@ -77,6 +78,7 @@ func TestCheckMappingsConsidersExceptions(t *testing.T) {
 }
 
 func TestExceptedKeysAreLeftAlone(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	onCluster := make(map[string]func(*testing.T, *flushtest.Cluster))
 	for name, test := range map[string]func(*testing.T, redis.UniversalClient){

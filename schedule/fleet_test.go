@@ -20,7 +20,7 @@ import (
 func TestFleet(t *testing.T) {
 	ticks := 600
 	if testing.Short() {
-		ticks = 200
+		ticks = 100
 	}
 
 	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {

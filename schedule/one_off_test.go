@@ -11,9 +11,11 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func TestOneOffJobEvents(t *testing.T) {
+	testcost.Long(t, "the table of events for one-off jobs")
 	t.Parallel()
 	const succeeded = "run ok" // see scenario for the notation
 	start := restart(noEdit)

@@ -56,6 +56,7 @@ func listMissingRows(env *flushtest.Env, session *flush.Session) string {
 }
 
 func TestOnlyChangingValuesCountAsMissingRows(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	copied := flush.Mapping{Keys: "p:{id}", Scan: time.Hour, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
 		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("views int64")}
@@ -105,6 +106,7 @@ func TestOnlyChangingValuesCountAsMissingRows(t *testing.T) {
 }
 
 func TestMissingParentsCountAsMissingRows(t *testing.T) {
+	testcost.Long(t, "the tests that wait for missing parents")
 	t.Parallel()
 	const eventOfEachPost = `RPUSH events {"post":#,"n":1}`
 	flushtest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {

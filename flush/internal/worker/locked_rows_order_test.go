@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // While an entry waits, the application overwrites the other rows. Its changes must survive the retry.
@@ -83,6 +84,7 @@ func TestLaterChangesWaitForBlockedChangesTheyDependOn(t *testing.T) {
 
 // The application's transactions queue up for one row, so it is always locked.
 func TestRowThatIsNeverFreeIsWritten(t *testing.T) {
+	testcost.Long(t, "the tests that keep a row locked for seconds")
 	t.Parallel()
 	for _, name := range []string{"added", "sql"} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func TestReadersTurnLength(t *testing.T) {
@@ -40,6 +41,7 @@ func TestReadersTurnLength(t *testing.T) {
 
 // Each transaction marks another key, so a change is always pending. A busy machine can only lengthen the gaps.
 func TestRollbackJournalIsUnlockedBetweenCommits(t *testing.T) {
+	testcost.Long(t, "the tests that wait out pauses between commits")
 	t.Parallel()
 	const commits, writeTime = 6, 10 * time.Millisecond
 	var env *flushtest.Env

@@ -161,6 +161,7 @@ func TestRowWithoutParentIsParkedAtTenthAttempt(t *testing.T) {
 
 // The trigger makes each refusal as slow as it is on a busy machine.
 func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
+	testcost.Long(t, "the tests that wait for missing parents")
 	t.Parallel()
 	const orphans = 150
 	for name, takes := range map[string]bool{"marked": false, "taken": true} {

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func TestUsageErrorsPrintOneLineAndChangeNothing(t *testing.T) {
@@ -203,6 +204,7 @@ func TestCommandsTimeOutIfWorkerIsFrozen(t *testing.T) {
 }
 
 func TestDrainWaitsOnlyIfWorkerCanBeActive(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a worker that never comes")
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, endlessTTL).Migrate()
 	env.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")

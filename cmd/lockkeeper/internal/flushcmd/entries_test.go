@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 const postsQuery = "SELECT views || ' ' || likes FROM post ORDER BY id"
@@ -59,6 +60,7 @@ func TestStatusNamesDiscardedFields(t *testing.T) {
 }
 
 func TestCommandsNameWaitingMapping(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a paused mapping")
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: fixes, source: list, each: {value: json}, take: true, name: fixes,
      after: [events], values: {n: int64}, sql: ["UPDATE event SET n = n + 1 WHERE n = :n"]}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -33,6 +34,7 @@ var askingForName = regexp.MustCompile(`# The sample doesn't show which is corre
 // A user who always copies the first option gets wantRows or, in cases without a query, no config file that runs.
 // Here, wantText is a regular expression.
 func TestInitFirstOptionsDoNoHarm(t *testing.T) {
+	testcost.Long(t, "the test that follows each of init's first options")
 	t.Parallel()
 	const moments = "CREATE TABLE moments (id SERIAL, body text, level integer, views integer); " +
 		"INSERT INTO moments VALUES (1, 'a', 3, 5), (2, 'b', 3, 5), (3, 'edited', 4, 5)"

@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // A testStatus holds the inputs of newJobStatus.
@@ -312,6 +313,7 @@ func TestStatusCheckFailsOnlyIfActionIsNeeded(t *testing.T) {
 }
 
 func TestStatusSaysHowToRecoverFromRenamedColumn(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a paused mapping")
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").Migrate()
 	startActiveWorker(env)
