@@ -36,7 +36,12 @@ func connect(t testing.TB, to redistest.Target) *redis.Pool {
 		MaxIdle: 16,
 		Dial:    func() (redis.Conn, error) { return redis.Dial("tcp", to.Addr, options(to)...) },
 	}
-	t.Cleanup(func() { assert.NoError(t, pool.Close()) })
+	t.Cleanup(func() {
+		if pool.Wait {
+			return // redigo's Close would race with a GetContext that the test has just canceled
+		}
+		assert.NoError(t, pool.Close())
+	})
 	return pool
 }
 
