@@ -39,6 +39,7 @@ type WatchedConn struct {
 	recoveredAt time.Time // time of the first success since the last failure, or zero
 
 	scriptsInFlight int
+	earlyScripts    int  // the in-flight scripts that didn't start during an outage
 	hasLostReply    bool // a script may have been sent, and got no reply
 }
 
@@ -65,13 +66,20 @@ func (c *WatchedConn) Command(ctx context.Context, name, key string, args ...str
 func (c *WatchedConn) watchScript(send func() (any, error)) (any, error) {
 	sent := time.Now()
 	c.mu.Lock()
+	isEarly := !c.isInOutageLocked()
 	c.scriptsInFlight++
+	if isEarly {
+		c.earlyScripts++
+	}
 	c.mu.Unlock()
 
 	reply, err := send()
 	isOutcomeKnown := err == nil || breaker.IsUnsent(err) || script.ErrorText(err) != ""
 	c.mu.Lock()
 	c.scriptsInFlight--
+	if isEarly {
+		c.earlyScripts--
+	}
 	c.hasLostReply = c.hasLostReply || !isOutcomeKnown
 	c.mu.Unlock()
 
@@ -87,8 +95,16 @@ func (c *WatchedConn) HasUnansweredScript() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	isInOutage := !c.since.IsZero() && c.recoveredAt.IsZero() // requests then wait in the circuit breaker, unsent
-	return c.hasLostReply || c.scriptsInFlight > 0 && !isInOutage
+	if c.isInOutageLocked() { // scripts that have started since then wait in the circuit breaker, unsent
+		return c.hasLostReply || c.earlyScripts > 0
+	}
+
+	return c.hasLostReply || c.scriptsInFlight > 0
+}
+
+// isInOutageLocked reports whether a request has failed, and none has succeeded since.
+func (c *WatchedConn) isInOutageLocked() bool {
+	return !c.since.IsZero() && c.recoveredAt.IsZero()
 }
 
 // SetOutageAction sets the log text that describes how the program reacts to an outage.
@@ -106,7 +122,7 @@ func (c *WatchedConn) Ready() error {
 	defer c.mu.Unlock()
 
 	switch {
-	case !c.since.IsZero() && c.recoveredAt.IsZero():
+	case c.isInOutageLocked():
 		return fmt.Errorf("no usable answer from Redis since %s", c.since.UTC().Format(time.RFC3339))
 	case !c.responded:
 		return errors.New("no answer from Redis yet")
@@ -160,7 +176,7 @@ func (c *WatchedConn) recordResult(sent time.Time, err error) error {
 	}
 
 	switch {
-	case !down && !c.since.IsZero() && c.recoveredAt.IsZero():
+	case !down && c.isInOutageLocked():
 		c.recoveredAt = now
 		time.AfterFunc(recoveryPeriod, func() { c.endOutage(now) })
 	case down && now.Sub(c.loggedAt) >= c.logInterval():

@@ -87,6 +87,24 @@ func TestHasUnansweredScript(t *testing.T) {
 	}
 }
 
+// A request and its queued retry reach their deadline together, so the retry can report the outage first.
+func TestScriptThatPrecedesAnOutageStaysUnanswered(t *testing.T) {
+	server := &Server{target: &target{server: &redis.Options{}}, connections: newConnections(0)}
+	conn := &WatchedConn{server: server, log: slog.New(slog.DiscardHandler)}
+	server.connections.hasResponded.Store(true)
+	retry := func() (any, error) {
+		return nil, &breaker.UnsentError{Err: context.DeadlineExceeded, Failure: os.ErrDeadlineExceeded}
+	}
+
+	_, _ = conn.watchScript(func() (any, error) {
+		_, _ = conn.watchScript(retry)
+
+		assert.ErrorContains(t, conn.Ready(), "no usable answer")
+		assert.Equal(t, conn.HasUnansweredScript(), true)
+		return nil, os.ErrDeadlineExceeded
+	})
+}
+
 func TestLongOutageDoesNotFloodTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
