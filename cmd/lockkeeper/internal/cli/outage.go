@@ -95,7 +95,7 @@ func (c *WatchedConn) HasUnansweredScript() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.isInOutageLocked() { // scripts that have started since then wait in the circuit breaker, unsent
+	if c.isInOutageLocked() { // a script that starts during an outage waits in the circuit breaker, unsent
 		return c.hasLostReply || c.earlyScripts > 0
 	}
 
