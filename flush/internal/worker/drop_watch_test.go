@@ -22,6 +22,16 @@ func droppedViews() flush.Mapping {
 	return m
 }
 
+// newDroppingSession returns a session in which droppedViews has found a row. Before that, a transaction without any
+// existing post parks its entries, and the size of a transaction depends on the machine's load.
+func newDroppingSession(env *flushtest.Env) *flush.Session {
+	env.T.Helper()
+	session := env.NewSession()
+	env.Do("INCR", "v:1")
+	env.ScanAndPass(session)
+	return session
+}
+
 // sendForPosts sends a command for each of the posts 1 to 60, with # replaced by the ID.
 func sendForPosts(env *flushtest.Env, command string) {
 	env.DoMany(60, func(i int) (args []any) {
@@ -87,7 +97,7 @@ func TestOnlyChangingValuesCountAsMissingRows(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping).CreatePosts()
-			session := env.NewSession()
+			session := newDroppingSession(env)
 			sendForPosts(env, tt.first)
 			flushAndAge(env, session)
 			require.Equal(t, listMissingRows(env, session), "", "after one drop for each row")
@@ -152,7 +162,7 @@ func TestMissingRowsAreLoggedOncePerIncident(t *testing.T) {
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), droppedViews()).CreatePosts()
 	var log strings.Builder
 	env.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	session := env.NewSession()
+	session := newDroppingSession(env)
 	for range 2 {
 		sendForPosts(env, "INCR v:#")
 		flushAndAge(env, session)
@@ -170,7 +180,9 @@ func TestWorkerReportsMissingRowsUntilTheyExist(t *testing.T) {
 	testcost.Long(t, "waits for drops that are ten seconds apart")
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), droppedViews()).CreatePosts()
+	env.Do("INCR", "v:1") // see newDroppingSession
 	env.StartWorker("a", env.Sink, nil)
+	env.WaitForRows("SELECT views FROM post WHERE id = 1", "101")
 	viewUntil := func(what string, mappings int) {
 		env.WaitForStatus(what, func(s flush.Status) bool {
 			sendForPosts(env, "INCR v:#")
