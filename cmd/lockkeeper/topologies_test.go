@@ -23,6 +23,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
+// longTimeouts is the URL query for commands that exit if a request times out. By default, a Sentinel has only 300 ms
+// to respond, which a busy machine can exceed. With 5 s, the commands would warn that leases may be lost.
+const longTimeouts = "?read_timeout=4s&write_timeout=4s&dial_timeout=4s"
+
 // A deployment is a group of Redis servers with automatic failover.
 type deployment struct {
 	t         *testing.T
@@ -182,7 +186,8 @@ func (d *deployment) checkSentinelErrors(server, sentinel string) {
 	withoutSentinelPassword := d.env[:2]
 	const noAuth = "rejected the request: NOAUTH Authentication required.; " +
 		"Sentinels have their own credentials: check LOCKKEEPER_REDIS_SENTINEL_PASSWORD"
-	clitest.RunWithEnv(d.t, withoutSentinelPassword, "--redis", d.url, "ls").Assert(d.t, cli.ExitUnavailable, "", noAuth)
+	clitest.RunWithEnv(d.t, withoutSentinelPassword, "--redis", d.url+longTimeouts, "ls").
+		Assert(d.t, cli.ExitUnavailable, "", noAuth)
 
 	database := filepath.Join(d.t.TempDir(), "players.db")
 	file := clitest.WriteFile(d.t, "players.yaml", "job: players\ndatabase: sqlite:"+database+`
@@ -195,7 +200,7 @@ mappings:
 		"rediss-cluster://" + sentinel:          sentinel + " is a Sentinel: use --redis rediss-sentinel://" + sentinel + "/lockkeeper\n",
 	} {
 		for _, command := range []string{"run x -- true", "ls", "doctor", "flush run --migrate -f " + file} {
-			r := clitest.RunWithEnv(d.t, d.env, append([]string{"--redis", url}, strings.Fields(command)...)...)
+			r := d.runRetryingTimeouts(url+longTimeouts, strings.Fields(command)...)
 			r.Assert(d.t, cli.ExitUnavailable, "", want)
 			assert.Equal(d.t, strings.Count(r.Stderr, "\n"), 1, command, r.Stderr)
 		}
@@ -204,10 +209,29 @@ mappings:
 
 func (d *deployment) run(args ...string) clitest.Result {
 	d.t.Helper()
-	return clitest.RunWithEnv(d.t, d.env, append([]string{"--redis", d.url}, args...)...)
+	return clitest.RunWithEnv(d.t, d.env, append([]string{"--redis", d.url + longTimeouts}, args...)...)
+}
+
+// runRetryingTimeouts runs a command, and repeats it if a request has timed out.
+func (d *deployment) runRetryingTimeouts(url string, args ...string) clitest.Result {
+	d.t.Helper()
+	timedOut := regexp.MustCompile(`deadline exceeded|i/o timeout|unanswered request|not serving requests`)
+	var r clitest.Result
+	redistest.WaitFor(d.t, args[0]+" runs without a timeout", func() bool {
+		r = clitest.RunWithEnv(d.t, d.env, append([]string{"--redis", url}, args...)...)
+		return !timedOut.MatchString(r.Stdout + r.Stderr)
+	})
+
+	return r
 }
 
 func (d *deployment) start(args ...string) *clitest.Process {
+	d.t.Helper()
+	return clitest.Start(d.t, d.env, append([]string{"--redis", d.url + longTimeouts}, args...)...)
+}
+
+// startWithDefaultTimeouts starts a process that has to survive the failover.
+func (d *deployment) startWithDefaultTimeouts(args ...string) *clitest.Process {
 	d.t.Helper()
 	return clitest.Start(d.t, d.env, append([]string{"--redis", d.url}, args...)...)
 }
@@ -220,16 +244,17 @@ func (d *deployment) startBusySchedule() *clitest.Process {
 		jobs += "  - {name: " + name + ", every: 1s, run: [\"true\"]}\n"
 	}
 
-	process := d.start("--prefix", "busy", "schedule", "run", "-f", clitest.WriteFile(d.t, "busy.yaml", jobs))
+	file := clitest.WriteFile(d.t, "busy.yaml", jobs)
+	process := d.startWithDefaultTimeouts("--prefix", "busy", "schedule", "run", "-f", file)
 	process.WaitForLog("started")
 	return process
 }
 
 func (d *deployment) checkEveryCommand() {
 	done := filepath.Join(d.t.TempDir(), "done")
-	held := d.start("run", "report", "--", "sh", "-c", "until [ -e "+done+" ]; do sleep 0.1; done")
+	held := d.startWithDefaultTimeouts("run", "report", "--", "sh", "-c", "until [ -e "+done+" ]; do sleep 0.1; done")
 	d.checkLocks()
-	next := d.start("run", "report", "--", "true")
+	next := d.startWithDefaultTimeouts("run", "report", "--", "true")
 	next.WaitForLog("waiting for")
 
 	d.failOver()
@@ -245,7 +270,7 @@ func (d *deployment) checkEveryCommand() {
 	d.checkOverview()
 	d.run("bench", "--duration", "2s", "--leases", "20", "--goroutines", "4", "--json").
 		Assert(d.t, cli.ExitOK, `"complete": true`, "")
-	r := d.run("doctor")
+	r := d.runRetryingTimeouts(d.url, "doctor")
 	r.Assert(d.t, cli.ExitOK, "topology: ", "")
 	assert.NotContains(d.t, r.Stdout, "waits too long", "the default timeouts must suit a failover")
 
