@@ -101,7 +101,8 @@ const (
 
 // contenders are three clients that stand for three processes.
 type contenders struct {
-	name      string
+	adapter   string
+	name      string // the prefix of their locks' names
 	locks     [3]*lockkeeper.Client
 	held      *lockkeeper.Lease // the first client keeps it throughout
 	contended *lockkeeper.Lease // the first client holds it, and the others wait for it
@@ -114,9 +115,10 @@ type contenders struct {
 const hashTag = "{one slot}"
 
 // startContenders returns when the first client holds two locks, and the other clients wait for one of them.
-func startContenders(t *testing.T, name string, open func() lockkeeper.Conn) *contenders {
+func startContenders(t *testing.T, adapter string, open func() lockkeeper.Conn) *contenders {
 	t.Helper()
-	c := &contenders{name: hashTag + name, served: make(chan int, 4)}
+	// Each test has its own locks, because those of an earlier one stay for an hour if their release was lost.
+	c := &contenders{adapter: adapter, name: hashTag + t.Name() + " " + adapter, served: make(chan int, 4)}
 	for i := range c.locks {
 		var err error
 		c.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()})
@@ -156,7 +158,7 @@ func startContenders(t *testing.T, name string, open func() lockkeeper.Conn) *co
 
 func acquire(t *testing.T, locks *lockkeeper.Client, name string) *lockkeeper.Lease {
 	t.Helper()
-	lease, err := locks.Mutex(name).Acquire(t.Context())
+	lease, err := locks.Mutex(name, lockkeeper.WithMaxWait(hangTimeout)).Acquire(t.Context())
 	require.NoError(t, err)
 	return lease
 }
@@ -261,10 +263,10 @@ func (c *contenders) checkRecovery(
 	}
 
 	result := fmt.Sprintf("%-10s first lock %.1f s, lease %s, queue %.1f s, handoff %s, before %s",
-		strings.TrimPrefix(c.name, hashTag), first.Seconds(), kept, queueRecovery.Seconds(),
+		c.adapter, first.Seconds(), kept, queueRecovery.Seconds(),
 		after.Round(10*time.Microsecond), c.baseline.Round(10*time.Microsecond))
 	if problems != nil {
-		return result, fmt.Errorf("%s: %s", c.name, strings.Join(problems, "; "))
+		return result, fmt.Errorf("%s: %s", c.adapter, strings.Join(problems, "; "))
 	}
 	return result, nil
 }
@@ -355,6 +357,11 @@ func assertRecovery(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(
 func TestSentinelFailover(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
+	if *timed { // docs/operations/redis-failover.md assumes this setting
+		for _, sentinel := range s.Sentinels {
+			sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "500")
+		}
+	}
 	// All clients listen to the first Sentinel: rueidis to the first one that it is given, and go-redis to the only
 	// one. It learns the addresses of the others.
 	open := func(a adapter) lockkeeper.Conn {

@@ -16,7 +16,7 @@ import (
 const SentinelName = "lockkeeper"
 
 // A Sentinel is one primary with two replicas, and three Sentinels that replace the primary when
-// it has been unresponsive for half a second. The methods are for the test's goroutine.
+// it has been unresponsive for 1.5 s. The methods are for the test's goroutine.
 type Sentinel struct {
 	Name      string
 	Servers   []*Server // the first one begins as the primary
@@ -95,7 +95,9 @@ func asSentinelOf(primary *Server) Option {
 		s.config = filepath.Join(s.dir, "sentinel.conf")
 		lines := []string{
 			"sentinel monitor " + SentinelName + " 127.0.0.1 " + strconv.Itoa(primary.peerPort()) + " 2",
-			"sentinel down-after-milliseconds " + SentinelName + " 500",
+			// After a failover, a Sentinel can wait 1 s before it connects to the new primary (sentinelReconnectInstance
+			// in Redis's sentinel.c). With a shorter timeout, it may consider that server down, and fail over again.
+			"sentinel down-after-milliseconds " + SentinelName + " 1500",
 			"sentinel failover-timeout " + SentinelName + " 2000",
 		}
 		if primary.password != "" {
