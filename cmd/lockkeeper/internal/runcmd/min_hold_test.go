@@ -178,6 +178,10 @@ func TestMinHoldRetriesStopOnSignal(t *testing.T) {
 func TestMinHoldIsNotRetriedInVain(t *testing.T) {
 	t.Parallel()
 	denyScripts := func(r *minHoldRun) { r.server.Do(r.T, "ACL", "SETUSER", "default", "-@scripting") }
+	rejectWrites := func(r *minHoldRun) {
+		redistest.SkipOnRedis6(r.T, "min-replicas-to-write for scripts")
+		r.rejectWrites()
+	}
 	terminate := func(r *minHoldRun) { r.SendSignal(syscall.SIGTERM) }
 
 	for _, tt := range []struct {
@@ -188,14 +192,14 @@ func TestMinHoldIsNotRetriedInVain(t *testing.T) {
 	}{
 		{name: "permanent error", fail: denyScripts, end: (*minHoldRun).endCommand, wantWarning: true},
 		{name: "permanent error for a slot", flags: "--slots 2", fail: denyScripts, end: (*minHoldRun).endCommand, wantWarning: true},
-		{name: "TTL covers the hold", flags: "--min-hold 30m", fail: (*minHoldRun).rejectWrites, end: (*minHoldRun).endCommand},
-		{name: "TTL equals the hold", flags: "--min-hold 1h", fail: (*minHoldRun).rejectWrites, end: (*minHoldRun).endCommand},
+		{name: "TTL covers the hold", flags: "--min-hold 30m", fail: rejectWrites, end: (*minHoldRun).endCommand},
+		{name: "TTL equals the hold", flags: "--min-hold 1h", fail: rejectWrites, end: (*minHoldRun).endCommand},
 		{
 			name: "TTL of a slot equals the hold", flags: "--min-hold 1h --slots 2",
-			fail: (*minHoldRun).rejectWrites, end: (*minHoldRun).endCommand,
+			fail: rejectWrites, end: (*minHoldRun).endCommand,
 		},
 		{
-			name: "run was terminated", fail: (*minHoldRun).rejectWrites, end: terminate,
+			name: "run was terminated", fail: rejectWrites, end: terminate,
 			wantCode: exitSignal + int(syscall.SIGTERM), wantWarning: true,
 		},
 	} {
