@@ -3,7 +3,7 @@ module github.com/lockkeeper/lockkeeper/rueidisconn
 
 go 1.25.0
 
-require github.com/lockkeeper/lockkeeper v0.0.0-20270103175232-04606ca288f3 // the last release
+require github.com/lockkeeper/lockkeeper v0.0.0-20270104164650-33a71540408e // the last release
 
 require github.com/redis/rueidis v1.0.77
 

@@ -20,7 +20,7 @@ import (
 
 // releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces. The oldest comes
 // first, which IsBefore relies on.
-const releases = "c182d331062c e4841e22bb9a 7211ad763472 fea1057bde3a 8d853377f208 82f1c142f492 47a89a36fcd4 ab32f07fd9a9 d633d4dbd523 5438597b7ef6 e747228bca45 f66dc8edfafd 5347825874c3 04606ca288f3"
+const releases = "c182d331062c e4841e22bb9a 7211ad763472 fea1057bde3a 8d853377f208 82f1c142f492 47a89a36fcd4 ab32f07fd9a9 d633d4dbd523 5438597b7ef6 e747228bca45 f66dc8edfafd 5347825874c3 04606ca288f3 33a71540408e"
 
 // Upgrade runs a test in which processes of a released version and of this one work side by side on the same Redis and
 // database, as during an upgrade. The test runs twice for each release. In an upgrade, first is the released version; in
