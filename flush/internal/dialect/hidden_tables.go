@@ -202,7 +202,8 @@ func (db *DB) CheckOwnPolicies(ctx context.Context, q Queryer, takes bool) error
 		return nil
 	}
 	return &sqlerr.MissingGrantsError{
-		Err:        fmt.Errorf("%w, so the flush needs a dedicated role with a policy for each", ErrOwnTablesHidden),
+		Err: fmt.Errorf("%w, so the flush needs a dedicated role with a policy for each; "+
+			"if your application shares this role, these policies let it read and change all their rows", ErrOwnTablesHidden),
 		Statements: remedies,
 	}
 }

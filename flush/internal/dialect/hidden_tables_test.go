@@ -112,6 +112,12 @@ func TestUpdateOfHiddenTablePausesItsMapping(t *testing.T) {
 		{name: "public policy shows another row", policies: "USING (tenant = 'a')"},
 		{name: "policy names the role", policies: "TO @role USING (tenant = 'b')"},
 		{name: "policy names its group", policies: "TO @role_group USING (tenant = 'b')"},
+		{name: "setting is missing", policies: "TO @role USING (tenant = current_setting('app.tenant', true))", write: "SELECT"},
+		{name: "setting is empty", policies: "TO @role USING (tenant = current_setting('temp_tablespaces'))", write: "SELECT"},
+		{name: "setting is present", policies: "TO @role USING (tenant = current_setting('search_path'))"},
+		{name: "setting is optional", policies: "TO @role USING (tenant = 'b' AND current_setting('app.tenant', true) is null)"},
+		{name: "setting has a fallback", policies: "TO @role USING (tenant = coalesce(current_setting('app.tenant', true), 'b'))"},
+		{name: "another policy needs no setting", policies: "TO @role USING (tenant = current_setting('app.tenant', true))|TO @role USING (tenant = 'b')"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -178,6 +184,30 @@ func TestRemedyNamesRestrictivePolicy(t *testing.T) {
 	s.exec(enableSecurity, "CREATE POLICY p ON t USING (tenant = 'a')", "CREATE POLICY mfa ON t AS RESTRICTIVE USING (false)")
 
 	assert.ErrorContains(t, s.update(1), "first make sure that the restrictive policy mfa admits it")
+}
+
+func TestRemedyStatesItsCostAndEndsThePause(t *testing.T) {
+	t.Parallel()
+	tests := []struct{ name, policy string }{
+		{name: "policy of the application", policy: "tenants ON t"},
+		{name: "policy with the name that the remedy uses", policy: "for_@role ON t TO @role"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			s := newSecuredDB(t)
+			s.exec(enableSecurity, "CREATE POLICY "+tt.policy+" USING (tenant = current_setting('app.tenant', true))")
+
+			err := s.update(1)
+
+			require.ErrorContains(t, err, "if your application shares the role, give the flush its own")
+			assert.ErrorContains(t, err, "set app.tenant for it")
+			_, statement, ok := strings.Cut(err.Error(), "let it read and change all rows with ")
+			require.True(t, ok, err)
+			s.exec(statement)
+			assert.NoError(t, s.update(1))
+			assert.Equal(t, storetest.QueryValue[int](t, s.owner, "SELECT n FROM t"), 5)
+		})
+	}
 }
 
 func TestStatementsThatNeedNoOtherPolicyStillRun(t *testing.T) {

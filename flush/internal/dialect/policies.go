@@ -3,6 +3,7 @@ package dialect
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // A policy is a row-level security policy that applies to this user.
@@ -12,6 +13,13 @@ type policy struct {
 	condition    string // its USING expression
 	isPermissive bool   // it admits rows, whereas a restrictive policy only filters them
 	namesUser    bool   // it names this user or one of its groups, rather than PUBLIC
+	unsetSetting string // a setting that its condition reads and this session lacks, if any
+}
+
+// lacksSetting reports whether the condition depends on a setting that this session lacks, and has no fallback for it.
+// PostgreSQL prints the keywords of a condition in upper case.
+func (p policy) lacksSetting() bool {
+	return p.unsetSetting != "" && !strings.Contains(p.condition, "IS NULL") && !strings.Contains(p.condition, "COALESCE")
 }
 
 func (p policy) admits(command string) bool {
@@ -42,20 +50,25 @@ func (t securedTable) allows(commands ...string) bool {
 // finds no row, the user's part of the table is empty.
 func (t securedTable) isOpenFor(command string) bool {
 	return slices.ContainsFunc(t.policies, func(p policy) bool {
-		return p.admits(command) && (p.namesUser || p.condition == "true")
+		return p.admits(command) && (p.namesUser && !p.lacksSetting() || p.condition == "true")
 	})
 }
 
 // hiddenError returns the error that pauses a mapping until its table has a policy for the command.
 func (t securedTable) hiddenError(command string) error {
-	remedy := "run " + t.remedy
+	remedy := "let it read and change all rows with " + t.remedy
+	if i := slices.IndexFunc(t.policies, func(p policy) bool { return p.admits(command) && p.lacksSetting() }); i >= 0 {
+		p := t.policies[i]
+		remedy = strings.Replace(remedy, "CREATE POLICY "+p.quotedName+" ", "ALTER POLICY "+p.quotedName+" ", 1) // the name is taken
+		remedy = "set " + p.unsetSetting + " for it, which policy " + p.quotedName + " reads, or " + remedy
+	}
 	restricts := func(p policy) bool { return !p.isPermissive && p.appliesTo(command) }
 	if i := slices.IndexFunc(t.policies, restricts); i >= 0 {
 		// No other policy overrides it. On its own, the new one would only end the pause.
 		remedy = "first make sure that the restrictive policy " + t.policies[i].quotedName + " admits it, and then " + remedy
 	}
 	return schemaError{fmt.Errorf("row-level security doesn't let this role %s any row of %s; "+
-		"if the role is dedicated to the flush, %s", command, t.quotedName, remedy)}
+		"if your application shares the role, give the flush its own; if the role is dedicated to the flush, %s", command, t.quotedName, remedy)}
 }
 
 // requireUpdate returns an error if a policy that updates need is missing.

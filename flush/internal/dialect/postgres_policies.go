@@ -16,10 +16,13 @@ const postgresSecuredQuery = `SELECT t,
 FROM unnest($1::text[]) AS t
 WHERE row_security_active(to_regclass(t)) AND has_table_privilege('pg_catalog.pg_policy', 'SELECT')`
 
-// postgresPoliciesQuery selects the policies of table $1 that apply to this user. Role 0 is PUBLIC.
+// postgresPoliciesQuery selects the policies of table $1 that apply to this user. Role 0 is PUBLIC. A custom
+// setting that an earlier transaction has set with SET LOCAL is empty, rather than NULL.
 const postgresPoliciesQuery = `SELECT quote_ident(polname),
   CASE polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE' WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
-  coalesce(pg_get_expr(polqual, polrelid), ''), polpermissive, 0 <> ALL (polroles)
+  coalesce(pg_get_expr(polqual, polrelid), ''), polpermissive, 0 <> ALL (polroles),
+  (SELECT coalesce(min(m[1]), '') FROM regexp_matches(pg_get_expr(polqual, polrelid), 'current_setting[(]''([^'']+)', 'g') AS m
+    WHERE coalesce(current_setting(m[1], true), '') = '')
 FROM pg_policy
 WHERE polrelid = to_regclass($1::text)
   AND EXISTS (SELECT FROM unnest(polroles) AS r WHERE CASE WHEN r = 0 THEN true ELSE pg_has_role(r, 'USAGE') END)
@@ -60,7 +63,7 @@ func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...str
 func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) error {
 	scan := func(rows *sql.Rows) error {
 		var p policy
-		err := rows.Scan(&p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser)
+		err := rows.Scan(&p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser, &p.unsetSetting)
 		t.policies = append(t.policies, p)
 		return err
 	}
