@@ -14,7 +14,6 @@ const (
 
 // A readersTurn is the pause that a session's transactions owe to readers.
 type readersTurn struct {
-	isPaced  bool          // Run can pause, whereas Pass must flush everything
 	isNeeded bool          // the last transaction kept readers out
 	last     time.Duration // how long the last transaction did that
 	locked   time.Duration // the usual duration of such transactions, summed since the last turn or backlog
@@ -34,7 +33,7 @@ func (t *readersTurn) record(b *pendingBatch, tx txResult) {
 
 // beginsAfter reports whether a turn begins after b, which is about to be written.
 func (t *readersTurn) beginsAfter(b *pendingBatch) bool {
-	if !t.isPaced || !t.isNeeded || len(b.Changes) == 0 || b.hasBacklog() {
+	if !t.isNeeded || len(b.Changes) == 0 || b.hasBacklog() {
 		return false
 	}
 	// The dirty keys of a take mapping are only consumed by the next batch. They shouldn't wait for two turns.
@@ -47,9 +46,4 @@ func (t *readersTurn) take(interval time.Duration) time.Duration {
 	turn := min(readersTurnFactor*t.locked, maxReadersCycle-t.last, interval)
 	t.locked = 0
 	return max(0, turn)
-}
-
-// hasBacklog reports whether b had no room for all changes that were pending when it was read.
-func (b *pendingBatch) hasBacklog() bool {
-	return b.isFull || b.hasMoreMarks || b.Truncated || b.taken.HasBacklog
 }

@@ -123,3 +123,25 @@ func (x *twinIndex) isOvergrown() bool {
 	defer x.mu.Unlock()
 	return len(x.hashed)+len(x.named) > 2*x.loaded+allowance
 }
+
+// twinIndexes holds the indexes of a job's mappings. It is safe for concurrent use.
+type twinIndexes struct {
+	byRoute sync.Map // maps a *route.Route to its *twinIndex
+}
+
+// of returns a mapping's index, or nil if it hasn't needed one.
+func (t *twinIndexes) of(r *route.Route) *twinIndex {
+	stored, _ := t.byRoute.Load(r)
+	index, _ := stored.(*twinIndex)
+	return index
+}
+
+// addReported indexes a key as soon as change capture reports it, because the old name of a renamed key may be
+// flushed before the new one.
+func (t *twinIndexes) addReported(r *route.Route, key string) {
+	for _, member := range r.Family {
+		if index := t.of(member); index != nil {
+			index.add(key)
+		}
+	}
+}

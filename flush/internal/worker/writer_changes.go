@@ -20,10 +20,10 @@ var errNeedsAllRows = errors.New("a deferred constraint rejected part of a batch
 //
 // Writing is recursive. If a transaction fails, recoverTransaction picks a remedy, such as splitting the changes
 // or setting one aside, and that remedy calls writeChanges again.
-func (s *Session) writeChanges(ctx context.Context, b *pendingBatch, changes []batch.Change) error {
+func (w *writer) writeChanges(ctx context.Context, b *pendingBatch, changes []batch.Change) error {
 	for len(changes) > 0 {
-		next := s.nextChunk(b, changes)
-		err := s.writeChunk(ctx, b, next)
+		next := w.nextChunk(b, changes)
+		err := w.writeChunk(ctx, b, next)
 		if errors.Is(err, errNeedsAllRows) {
 			// Try again with all remaining changes in one chunk.
 			b.ignoresSizer = true
@@ -43,42 +43,42 @@ type chunk struct {
 	rest    []batch.Change // the changes that didn't fit
 }
 
-func (s *Session) nextChunk(b *pendingBatch, changes []batch.Change) chunk {
+func (w *writer) nextChunk(b *pendingBatch, changes []batch.Change) chunk {
 	if b.ignoresSizer {
 		return chunk{changes: changes}
 	}
-	n := s.sizer.CountFitting(changes)
+	n := w.sizer.CountFitting(changes)
 	return chunk{changes: changes[:n], rest: changes[n:]}
 }
 
 // writeChunk tries to write a chunk in one transaction. If that fails, it isolates the changes at fault and writes
 // the others.
-func (s *Session) writeChunk(ctx context.Context, b *pendingBatch, next chunk) error {
-	// Leave out the changes of paused mappings, and those that the wait list (s.waiting) postpones for a later retry,
+func (w *writer) writeChunk(ctx context.Context, b *pendingBatch, next chunk) error {
+	// Leave out the changes of paused mappings, and those that the wait list (w.waiting) postpones for a later retry,
 	// for example because their rows are locked.
-	changes := s.deferPaused(b.Batch, next.changes)
-	changes = s.waiting.Admit(b.Batch, &b.taken.Retries, changes, time.Now())
+	changes := w.deferPaused(b.Batch, next.changes)
+	changes = w.waiting.Admit(b.Batch, &b.taken.Retries, changes, time.Now())
 	if len(changes) == 0 {
 		return nil
 	}
 
-	s.txNumber++
-	tx := s.runTransaction(ctx, transaction{
+	w.txNumber++
+	tx := w.runTransaction(ctx, transaction{
 		changes:   changes,
-		limits:    s.limitsFor(b, changes),
+		limits:    w.limitsFor(b, changes),
 		position:  b.position,
 		isPartial: len(next.rest) > 0,
 	})
 	if tx.err != nil {
-		return s.recoverTransaction(ctx, b, tx)
+		return w.recoverTransaction(ctx, b, tx)
 	}
-	s.recordCommit(b, tx)
+	w.recordCommit(b, tx)
 	return nil
 }
 
 // recoverTransaction writes what it can of a failed transaction's changes. It returns the transaction's error if
 // no remedy applies.
-func (s *Session) recoverTransaction(ctx context.Context, b *pendingBatch, tx txResult) error {
+func (w *writer) recoverTransaction(ctx context.Context, b *pendingBatch, tx txResult) error {
 	if errors.Is(tx.err, sqlfence.ErrFenced) || ctx.Err() != nil {
 		return tx.err
 	}
@@ -86,80 +86,80 @@ func (s *Session) recoverTransaction(ctx context.Context, b *pendingBatch, tx tx
 	timedOut := tx.took >= job.WriteTimeout
 	if tx.mayBeServerTimeout() {
 		// A timeout recurs when the changes are retried, and a failover doesn't.
-		timedOut = timedOut || s.suspectsTimeout
-		s.suspectsTimeout = true
+		timedOut = timedOut || w.suspectsTimeout
+		w.suspectsTimeout = true
 	}
 	if timedOut {
 		// The database may be down, or may have committed, so the transaction isn't repeated here.
-		s.sizer.AdjustAfterTimeout(tx.changes, tx.took)
+		w.sizer.AdjustAfterTimeout(tx.changes, tx.took)
 		return tx.err
 	}
 
 	if errors.Is(tx.err, sink.ErrFuncMayHideTimeout) {
 		// The sink can't repeat the write itself, because a slow function needs a new WriteTimeout.
-		s.job.Log.Warn("a write was rolled back", "error", tx.err)
-		return s.writeChanges(ctx, b, tx.changes)
+		w.job.Log.Warn("a write was rolled back", "error", tx.err)
+		return w.writeChanges(ctx, b, tx.changes)
 	}
 
-	if db := s.sink.SQL; db != nil {
+	if db := w.sink.SQL; db != nil {
 		switch {
 		case db.YieldedToLock(tx.err):
-			return s.handleLockConflict(ctx, b, tx)
+			return w.handleLockConflict(ctx, b, tx)
 		case db.IsTooSlow(tx.err) && len(tx.changes) > 1:
 			// Unlike the timeout above, this one is known to have written nothing, so a retry is safe.
-			s.sizer.AdjustAfterTimeout(tx.changes, tx.took)
-			return s.writeHalves(ctx, b, tx.changes)
+			w.sizer.AdjustAfterTimeout(tx.changes, tx.took)
+			return w.writeHalves(ctx, b, tx.changes)
 		case db.IsRefusedAtCommit(tx.err):
-			return s.handleDeferredConstraint(ctx, b, tx)
+			return w.handleDeferredConstraint(ctx, b, tx)
 		case db.IsProxyFailure(tx.err):
-			return s.handleProxyFailure(ctx, b, tx)
+			return w.handleProxyFailure(ctx, b, tx)
 		}
 	}
-	return s.handleFailure(ctx, b, tx)
+	return w.handleFailure(ctx, b, tx)
 }
 
 // handleDeferredConstraint handles the violation of a constraint that is checked only at commit. For example, two
 // rows that swap their unique values are only valid together.
-func (s *Session) handleDeferredConstraint(ctx context.Context, b *pendingBatch, tx txResult) error {
-	s.waiting.RecordRejectedCommit(tx.changes, time.Now())
+func (w *writer) handleDeferredConstraint(ctx context.Context, b *pendingBatch, tx txResult) error {
+	w.waiting.RecordRejectedCommit(tx.changes, time.Now())
 	if tx.isPartial {
 		return errNeedsAllRows
 	}
-	return s.handleFailure(ctx, b, tx)
+	return w.handleFailure(ctx, b, tx)
 }
 
 // handleProxyFailure repeats a write once the database is reachable again. A change is only at fault if it keeps
 // causing the failure, as by crashing its server process. A dirty key gets its further attempts in later batches.
-func (s *Session) handleProxyFailure(ctx context.Context, b *pendingBatch, tx txResult) error {
-	if err := s.runEmptyTransaction(ctx); err != nil {
+func (w *writer) handleProxyFailure(ctx context.Context, b *pendingBatch, tx txResult) error {
+	if err := w.runEmptyTransaction(ctx); err != nil {
 		return tx.err
 	}
 	if len(tx.changes) == 1 && tx.changes[0].IsConsumed() && b.proxyRetries < retry.MaxAttempts {
 		b.proxyRetries++
-		return s.writeChanges(ctx, b, tx.changes)
+		return w.writeChanges(ctx, b, tx.changes)
 	}
-	return s.isolateRejected(ctx, b, tx, dialect.Unclear)
+	return w.isolateRejected(ctx, b, tx, dialect.Unclear)
 }
 
 // writeHalves is one step of a bisection: it writes the two halves of changes in separate transactions.
-func (s *Session) writeHalves(ctx context.Context, b *pendingBatch, changes []batch.Change) error {
+func (w *writer) writeHalves(ctx context.Context, b *pendingBatch, changes []batch.Change) error {
 	middle := len(changes) / 2
-	if err := s.writeChanges(ctx, b, changes[:middle]); err != nil {
+	if err := w.writeChanges(ctx, b, changes[:middle]); err != nil {
 		return err
 	}
-	return s.writeChanges(ctx, b, changes[middle:])
+	return w.writeChanges(ctx, b, changes[middle:])
 }
 
 // recordCommit reports a committed transaction to the sizer, the wait list and the batch.
-func (s *Session) recordCommit(b *pendingBatch, tx txResult) {
+func (w *writer) recordCommit(b *pendingBatch, tx txResult) {
 	// Time spent waiting for a lock doesn't show how large a transaction should be. Only the first change is allowed to
 	// wait for one, for up to FirstLockTimeout.
 	mayBeLockWait := tx.limits.FirstLockTimeout > 0 && len(tx.changes) == 1
 	if !mayBeLockWait {
-		s.sizer.AdjustAfterCommit(tx.changes, tx.took-tx.syncedFor)
+		w.sizer.AdjustAfterCommit(tx.changes, tx.took-tx.syncedFor)
 	}
-	s.readers.record(b, tx)
-	s.waiting.RecordCommitted(tx.changes, time.Now())
+	w.turn.record(b, tx)
+	w.waiting.RecordCommitted(tx.changes, time.Now())
 	b.RecordCommitted(tx.changes)
 	b.proxyRetries = 0
 
@@ -168,26 +168,26 @@ func (s *Session) recordCommit(b *pendingBatch, tx txResult) {
 	for i := range tx.changes {
 		change := &tx.changes[i]
 		if change.LacksRow() && change.Route.DropsWithoutRow {
-			s.dropped[change.Route]++
+			w.dropped[change.Route]++
 		}
 	}
 }
 
 // deferPaused sets aside the marks of paused mappings, and returns the other changes. Entries that are already
 // consumed are written despite a pause, unless their table rejects every row.
-func (s *Session) deferPaused(b *batch.Batch, changes []batch.Change) []batch.Change {
-	if len(s.pauser.paused) == 0 {
+func (w *writer) deferPaused(b *batch.Batch, changes []batch.Change) []batch.Change {
+	if len(w.pauser.paused) == 0 {
 		return changes
 	}
 	var rest []batch.Change
 	for i := range changes {
 		change := &changes[i]
 		mapping := change.Route.Name
-		if !change.IsConsumed() && s.pauser.paused[mapping] {
-			b.DeferMark(s.job.Keys.Held(mapping), change.Mark)
+		if !change.IsConsumed() && w.pauser.paused[mapping] {
+			b.DeferMark(w.job.Keys.Held(mapping), change.Mark)
 			continue
 		}
-		tableRejectsAllRows := s.broken[mapping]
+		tableRejectsAllRows := w.broken[mapping]
 		if change.IsConsumed() && tableRejectsAllRows {
 			// Park the entry until the mapping resumes, so that it doesn't block later staged batches. It stays
 			// in the result, because the transaction has to store it in lockkeeper_parked.

@@ -7,41 +7,13 @@ import (
 
 // ackBatch acknowledges a written batch in Redis, and records the result in the session.
 func (s *Session) ackBatch(ctx context.Context, rcpt *receipt) error {
-	err := s.sendAck(ctx, rcpt)
+	err := s.reader.sendAck(ctx, rcpt)
 	s.recordAck(rcpt, err)
 	return err
 }
 
-// sendAck acknowledges a batch in Redis, and then tells the pager and the consumer that the batch is complete.
-// It may run concurrently with the next batch's write.
-func (s *Session) sendAck(ctx context.Context, rcpt *receipt) error {
-	if err := s.job.Ledger.RecordUnwritten(ctx, rcpt.unwritten); err != nil {
-		return err
-	}
-	counts, err := s.job.Acknowledge(ctx, s.Epoch(), &rcpt.Ack)
-	rcpt.stats.Add(Stats{Parked: counts.Parked, Changed: counts.Changed})
-	if err != nil {
-		return err
-	}
-
-	rcpt.pager.Advance(rcpt.pages, rcpt.writtenItems, rcpt.parkedItems)
-	rcpt.pager.ForgetItems(rcpt.forgottenItems)
-	rcpt.pager.AdvanceStreams(rcpt.tails)
-	for _, page := range rcpt.pages {
-		if page.IsComplete() {
-			s.rechecks.Finish(page.Round)
-		}
-	}
-
-	if s.consumer == nil {
-		return nil
-	}
-	rcpt.stats.Parked += len(rcpt.taken.Parks)
-	return s.consumer.Ack(ctx, &rcpt.taken, rcpt.broken)
-}
-
 // recordAck publishes the counters of an acknowledged batch, or remembers that the acknowledgment failed.
-// ackErr is the result of sendAck. Unlike sendAck, recordAck must run on the session's goroutine.
+// ackErr is the result of sendAck.
 func (s *Session) recordAck(rcpt *receipt, ackErr error) {
 	if ackErr != nil {
 		s.recordUnconfirmedAck(rcpt)
@@ -57,7 +29,7 @@ func (s *Session) recordAck(rcpt *receipt, ackErr error) {
 // recordUnconfirmedAck remembers a failed acknowledgment, whose request may still reach Redis later.
 func (s *Session) recordUnconfirmedAck(rcpt *receipt) {
 	if rcpt.parksKeys {
-		s.mayParkLate = true
+		s.writer.expectLateParking()
 	}
 	if len(rcpt.Digests) > 0 {
 		s.unconfirmed = append(s.unconfirmed, &receipt{

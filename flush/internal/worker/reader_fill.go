@@ -18,100 +18,100 @@ import (
 //
 // Values are valid only if Redis had the job's data both before and after they were read. fillIfSafe makes the
 // first test, and advancePosition the second.
-func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, isCheckDue checkPolicy) error {
+func (rd *reader) fillIfSafe(ctx context.Context, b *pendingBatch, isCheckDue checkPolicy) error {
 	var noSlots []uint16 // the hash slots of b's keys are tested after the read
-	control, err := s.guard.HaltOnLoss(ctx, b.Control, noSlots)
+	control, err := rd.guard.HaltOnLoss(ctx, b.Control, noSlots)
 	if err != nil {
-		return s.stopIfHalted(ctx, b, control, err)
+		return rd.stopIfHalted(ctx, b, control, err)
 	}
 	if isCheckDue(control) {
 		b.requestCheck(control)
 		return nil
 	}
-	if err := s.fill(ctx, b, control); err != nil {
-		return s.stopIfHalted(ctx, b, control, err)
+	if err := rd.fill(ctx, b, control); err != nil {
+		return rd.stopIfHalted(ctx, b, control, err)
 	}
 	return nil
 }
 
 // fill adds the changes of dirty keys to b, and then those of consumed entries.
-func (s *Session) fill(ctx context.Context, b *pendingBatch, control ledger.Control) error {
-	if err := s.readDirtyKeys(ctx, b, control); err != nil {
+func (rd *reader) fill(ctx context.Context, b *pendingBatch, control ledger.Control) error {
+	if err := rd.readDirtyKeys(ctx, b, control); err != nil {
 		return err
 	}
-	if b.needsCheck || s.consumer == nil {
+	if b.needsCheck || rd.consumer == nil {
 		return nil
 	}
 
 	// The consumer needs the control hash that HaltOnLoss returned. If the job is configured to accept an emptied
 	// Redis, HaltOnLoss may have just done so, and that affects the IDs of staged batches.
 	b.Control = control
-	return s.consumer.Fill(ctx, b.Batch, &b.taken)
+	return rd.consumer.Fill(ctx, b.Batch, &b.taken)
 }
 
 // stopIfHalted stores err in b.stopErr if it matches guard.ErrPaused, which the guard returns while the job is halted
 // or a load is repopulating Redis. It returns any other error.
-func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
+func (rd *reader) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
 	if !errors.Is(err, guard.ErrPaused) {
 		return err
 	}
 	b.stopErr = err
-	if s.consumer != nil && control.IsRolledBack() {
+	if rd.consumer != nil && control.IsRolledBack() {
 		// Redis was restored from an older snapshot, so find out whether consumed entries have reappeared. The
 		// error is ignored because only the status needs the answer, and the next pass retries.
-		_ = s.consumer.LookForMismatches(ctx, control)
+		_ = rd.consumer.LookForMismatches(ctx, control)
 	}
 	return nil
 }
 
 // readDirtyKeys reads the values of b's marks and converts them to changes. Without marks, it only probes for
 // data loss.
-func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
+func (rd *reader) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
 	if len(b.Marks) == 0 {
 		// On Redis Cluster, each hash slot has a canary key. Reading a few lets an idle job notice an emptied primary.
-		return s.guard.ProbeCanaries(ctx, control)
+		return rd.guard.ProbeCanaries(ctx, control)
 	}
-	if err := batch.Fill(ctx, s.job, b.Batch); err != nil {
+	if err := batch.Fill(ctx, rd.job, b.Batch); err != nil {
 		return err
 	}
-	return s.advancePosition(ctx, b)
+	return rd.advancePosition(ctx, b)
 }
 
 // advancePosition sets b.position, and confirms that Redis lost no data while b was read.
 //
 // The position is a timestamp that the worker advances in Redis and commits with the rows. If Redis has an older one
 // than the session last saw, it is behind: it has lost writes. advancePosition then sets b.needsCheck.
-func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
+func (rd *reader) advancePosition(ctx context.Context, b *pendingBatch) error {
 	mayDeleteSurplusRows := len(b.Contents) > 0
 	if len(b.Changes) == 0 && !mayDeleteSurplusRows {
 		// With no rows to write or delete, there is no position to commit.
-		_, err := s.guard.HaltOnLossOfKeys(ctx, b.Keys())
+		_, err := rd.guard.HaltOnLossOfKeys(ctx, b.Keys())
 		return err
 	}
 
 	// On Redis Cluster, a hash slot is remote if it isn't that of the control hash. Such a slot can lose data while
 	// the control hash survives, so it needs its own test.
-	slots := s.job.Redis.RemoteSlots(b.Keys())
-	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
+	slots := rd.job.Redis.RemoteSlots(b.Keys())
+	position, control, err := rd.tracker.Advance(ctx, b.Control, slots)
 	if errors.Is(err, ledger.ErrBehind) {
-		return s.handleRedisBehind(ctx, b, slots)
+		return rd.handleRedisBehind(ctx, b, slots)
 	}
 	if err != nil {
 		return err
 	}
 
 	b.position = position
-	_, err = s.guard.HaltOnLoss(ctx, control, slots)
+	_, err = rd.guard.HaltOnLoss(ctx, control, slots)
 	return err
 }
 
 // handleRedisBehind halts the job if Redis is behind because it was emptied. Otherwise, it asks for a check.
-func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots []uint16) error {
-	control, err := s.job.Ledger.ReadControl(ctx)
+func (rd *reader) handleRedisBehind(ctx context.Context, b *pendingBatch, slots []uint16) error {
+	control, err := rd.job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
-	control, err = s.guard.HaltOnLoss(ctx, control, slots)
+	control, err = rd.guard.HaltOnLoss(ctx, control, slots)
 	if err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ const stepDownAfter = 30 * time.Second
 // Run runs passes until ctx is canceled, the lease is lost, or a pass returns an error that ends the session. Other
 // failed passes keep their marks and are retried with backoff, until a standby is ready to take over.
 func (s *Session) Run(ctx, work context.Context) error {
-	defer s.storeHandoff(work)
-	s.readers.isPaced = true
+	defer s.reader.storeHandoff(work)
+	s.isPaced = true
 
 	var failures failureStreak
 	halted := false
@@ -61,7 +61,7 @@ func (s *Session) Run(ctx, work context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if turn := s.readers.take(s.job.Interval); turn > 0 {
+		if turn := s.writer.takeTurn(); turn > 0 {
 			if err := backoff.Sleep(ctx, turn, nil); err != nil {
 				return err
 			}
@@ -88,7 +88,7 @@ func (s *Session) delayAfterPass(passErr error) time.Duration {
 	if delay, isHeld := s.parents.OrderDelay(); isHeld && !isPaused {
 		return min(s.job.Interval, delay)
 	}
-	if s.hasLockedRows() || s.parents.HasWaiting() {
+	if s.writer.hasLockedRows(s.consumer) || s.parents.HasWaiting() {
 		return min(s.job.Interval, retry.MinDelay)
 	}
 	return s.job.Interval
@@ -98,7 +98,7 @@ func (s *Session) delayAfterPass(passErr error) time.Duration {
 // recovers from an outage.
 func (s *Session) awaitNextPass(ctx context.Context, delay time.Duration) error {
 	deadline := time.Now().Add(delay)
-	poller := requestPoller{ledger: s.job.Ledger, seen: s.seenRequests}
+	poller := requestPoller{ledger: s.job.Ledger, seen: s.reader.operatorRequests()}
 
 	// Poll once per ControlInterval. The sleep after the loop covers the remainder.
 	for time.Until(deadline) > job.ControlInterval {

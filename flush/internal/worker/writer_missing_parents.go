@@ -17,9 +17,9 @@ import (
 // change whose parent row is missing is postponed for as long as that row may still arrive (package parents). It is
 // then parked, or dropped if its mapping has no_row: drop.
 type missingParentHandler struct {
-	session *Session
-	batch   *pendingBatch
-	tx      txResult // the failed transaction
+	writer *writer
+	batch  *pendingBatch
+	tx     txResult // the failed transaction
 
 	// linked collects the changes whose parents seem to be rows of the failed transaction itself; see findLinked.
 	linked []batch.Change
@@ -31,23 +31,23 @@ type missingParentHandler struct {
 
 // handleMissingParents sets aside the changes of a failed transaction whose parent rows are missing, and writes
 // the others. If it can't identify any such change, it falls back to isolateRejected.
-func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, tx txResult) error {
-	if canLookUpParents := s.sink.SQL != nil; !canLookUpParents {
-		return s.isolateRejected(ctx, b, tx, dialect.BadReference)
+func (w *writer) handleMissingParents(ctx context.Context, b *pendingBatch, tx txResult) error {
+	if canLookUpParents := w.sink.SQL != nil; !canLookUpParents {
+		return w.isolateRejected(ctx, b, tx, dialect.BadReference)
 	}
 
-	handler := &missingParentHandler{session: s, batch: b, tx: tx}
+	handler := &missingParentHandler{writer: w, batch: b, tx: tx}
 	found, err := handler.handleAll(ctx)
 	if err != nil {
 		return err
 	}
 	if !found {
-		return s.isolateRejected(ctx, b, tx, dialect.BadReference)
+		return w.isolateRejected(ctx, b, tx, dialect.BadReference)
 	}
-	if err := s.writeChanges(ctx, b, handler.linked); err != nil {
+	if err := w.writeChanges(ctx, b, handler.linked); err != nil {
 		return err
 	}
-	return s.writeChanges(ctx, b, handler.nextTx)
+	return w.writeChanges(ctx, b, handler.nextTx)
 }
 
 // handleAll postpones, parks or drops each change that lacks a parent, and reports whether it found any.
@@ -55,9 +55,9 @@ func (h *missingParentHandler) handleAll(ctx context.Context) (found bool, err e
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 
-	missingByChange, partlyChecked := h.session.sink.SQL.DiagnoseMissingParents(ctx, h.tx.changes, h.tx.err)
+	missingByChange, partlyChecked := h.writer.sink.SQL.DiagnoseMissingParents(ctx, h.tx.changes, h.tx.err)
 	for _, r := range partlyChecked {
-		h.session.parents.WatchTables(ctx, h.batch.forParents, r)
+		h.writer.parents.WatchTables(ctx, h.batch.forParents, r)
 	}
 
 	isLinked := h.findLinked(ctx)
@@ -86,7 +86,7 @@ func (h *missingParentHandler) handleAll(ctx context.Context) (found bool, err e
 func (h *missingParentHandler) findLinked(ctx context.Context) []bool {
 	changes := h.tx.changes
 	isLinked := make([]bool, len(changes))
-	if !h.session.sink.SQL.IsRefusedAtCommit(h.tx.err) || !h.session.parents.HasCycle() {
+	if !h.writer.sink.SQL.IsRefusedAtCommit(h.tx.err) || !h.writer.parents.HasCycle() {
 		return isLinked
 	}
 
@@ -107,7 +107,7 @@ func (h *missingParentHandler) findLinked(ctx context.Context) []bool {
 		}
 		primaryKey := fmt.Sprint(change.PrimaryKey())
 		byPrimaryKey[primaryKey] = append(byPrimaryKey[primaryKey], i)
-		references[i] = h.session.parents.KeysOf(ctx, change, nil)
+		references[i] = h.writer.parents.KeysOf(ctx, change, nil)
 	}
 
 	// A change is linked if following its references leads into a cycle.
@@ -134,23 +134,23 @@ func (h *missingParentHandler) findLinked(ctx context.Context) []bool {
 
 // handle postpones a change while its parent may still arrive, and then drops or parks it.
 func (h *missingParentHandler) handle(ctx context.Context, change *batch.Change, missing batch.MissingParents) error {
-	s := h.session
+	w := h.writer
 	retries := &h.batch.taken.Retries
 
 	// A change that is postponed because of a locked row may be the one that inserts the parent.
-	if s.waiting.TryWaitForReference(change, time.Now()) {
-		if needsTx := s.postponeChange(h.batch, change); needsTx {
+	if w.waiting.TryWaitForReference(change, time.Now()) {
+		if needsTx := w.postponeChange(h.batch, change); needsTx {
 			h.addToNextTx(change)
 		}
 		return nil
 	}
 
-	prospect, parkedBy := s.parents.LookFor(ctx, h.batch.forParents, change, missing)
-	if s.waiting.TryWaitForParent(retries, change, prospect, time.Now(), h.batch.Control.ReadAt()) {
-		if end := s.parents.ExpectedWaitEnd(h.batch.forParents, change, missing); !end.IsZero() {
+	prospect, parkedBy := w.parents.LookFor(ctx, h.batch.forParents, change, missing)
+	if w.waiting.TryWaitForParent(retries, change, prospect, time.Now(), h.batch.Control.ReadAt()) {
+		if end := w.parents.ExpectedWaitEnd(h.batch.forParents, change, missing); !end.IsZero() {
 			retries.GrantGrace(change, h.batch.Control.ReadAt().Add(time.Until(end)))
 		}
-		if needsTx := s.waiting.PostponeForParent(h.batch.Batch, retries, change); needsTx {
+		if needsTx := w.waiting.PostponeForParent(h.batch.Batch, retries, change); needsTx {
 			h.addToNextTx(change)
 		}
 		return nil
@@ -177,7 +177,7 @@ func (h *missingParentHandler) parkAsRejected(
 		return nil
 	}
 	parking := rejected.parkingFor(change)
-	return h.session.parkDirtyKey(ctx, h.batch, &parking)
+	return h.writer.parkDirtyKey(ctx, h.batch, &parking)
 }
 
 func (h *missingParentHandler) rejectionFor(parentTable string) rejection {
@@ -187,7 +187,7 @@ func (h *missingParentHandler) rejectionFor(parentTable string) rejection {
 	}
 	return rejection{
 		class:  dialect.BadReference,
-		code:   h.session.sink.Code(h.tx.err),
+		code:   h.writer.sink.Code(h.tx.err),
 		reason: reason,
 	}
 }
@@ -198,7 +198,7 @@ func (h *missingParentHandler) dropUnlessMisconfigured(
 	ctx context.Context, change *batch.Change, missing batch.MissingParents,
 ) error {
 	r := change.Route
-	mappingLooksWrong := !h.batch.HasFoundRow(r) && h.session.dropped[r] >= ParkAllowance
+	mappingLooksWrong := !h.batch.HasFoundRow(r) && h.writer.dropped[r] >= ParkAllowance
 	if mappingLooksWrong {
 		reason := fmt.Sprintf("its parent row is missing, but it was not dropped because "+
 			"the mapping has never written a row to table %s: "+
@@ -206,7 +206,7 @@ func (h *missingParentHandler) dropUnlessMisconfigured(
 		return h.park(ctx, change, &rows.BadValue{Reason: reason})
 	}
 
-	h.session.dropped[r]++
+	h.writer.dropped[r]++
 	change.DropMissingParents(missing)
 	h.addToNextTx(change)
 	return nil
@@ -221,7 +221,7 @@ func (h *missingParentHandler) park(ctx context.Context, change *batch.Change, b
 		return nil
 	}
 	parking := change.Parking(bad)
-	return h.session.parkDirtyKey(ctx, h.batch, &parking)
+	return h.writer.parkDirtyKey(ctx, h.batch, &parking)
 }
 
 func (h *missingParentHandler) addToNextTx(change *batch.Change) {
@@ -230,22 +230,22 @@ func (h *missingParentHandler) addToNextTx(change *batch.Change) {
 
 // mayGetMissingRow reports whether a change that failed on its own should wait, because it needs a row that a mapping
 // may still insert. This covers the changes that are never dropped, such as those of custom SQL.
-func (s *Session) mayGetMissingRow(
+func (w *writer) mayGetMissingRow(
 	ctx context.Context, b *pendingBatch, change *batch.Change, class dialect.Class, txErr error,
 ) bool {
 	switch {
 	case sink.LacksRow(txErr) && change.MissingRow == batch.RowMayArrive:
-		s.parents.ExpectRow(ctx, b.forParents, change)
-	case class == dialect.BadReference && !change.IsDelete && s.sink.SQL != nil:
+		w.parents.ExpectRow(ctx, b.forParents, change)
+	case class == dialect.BadReference && !change.IsDelete && w.sink.SQL != nil:
 		ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		defer cancel()
 		unknown := slices.Repeat(batch.MissingParents{{dialect.UnknownTable}}, len(change.TableRows()))
-		if prospect, _ := s.parents.LookFor(ctx, b.forParents, change, unknown); prospect != batch.RowMayArrive {
+		if prospect, _ := w.parents.LookFor(ctx, b.forParents, change, unknown); prospect != batch.RowMayArrive {
 			return false
 		}
-		s.parents.DelaysOutcome = s.parents.DelaysOutcome || change.IsConsumed()
+		w.parents.DelaysOutcome = w.parents.DelaysOutcome || change.IsConsumed()
 	default:
 		return false
 	}
-	return s.waiting.TryWaitForParent(&b.taken.Retries, change, batch.RowMayArrive, time.Now(), b.Control.ReadAt())
+	return w.waiting.TryWaitForParent(&b.taken.Retries, change, batch.RowMayArrive, time.Now(), b.Control.ReadAt())
 }

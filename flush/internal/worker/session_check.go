@@ -43,7 +43,7 @@ func (s *Session) initialCheck(ctx context.Context) error {
 		return err
 	}
 
-	s.checkedAt = time.Now()
+	s.reader.recordCheck(checkRecord{endedAt: time.Now()})
 	s.lastControl = control
 
 	// The review may have changed the mappings that are recorded in Redis, so update their hash in the database.
@@ -75,19 +75,34 @@ func (s *Session) reviewUntilStable(ctx context.Context) (ledger.Control, error)
 	return ledger.Control{}, errUnstableControl
 }
 
-// isCheckRequired reports whether it is unsafe to write a batch without a check.
-func (s *Session) isCheckRequired(control ledger.Control) bool {
-	return s.failedSinceCheck ||
-		s.tracker.IsDue(control) || // Redis may have returned to an earlier state
-		s.reviewer.IsDue(control) // the recorded mappings or their pauses have changed since the last review
-}
+// readAlone reads a batch while no other batch is in flight. It first runs a check if one is due.
+func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
+	s.parents.Advance(ctx, s.passFailed)
 
-// isCheckDue reports whether a required or routine check should run before the next batch.
-func (s *Session) isCheckDue(control ledger.Control) bool {
-	return s.isCheckRequired(control) ||
-		time.Since(s.checkedAt) >= job.CheckInterval ||
-		control.ScanRequest() > s.answeredScanRequest || // a new scan request also asks for a check
-		s.tracker.IsChallenged(control) // a standby is waiting to verify that it reaches the same database
+	var noneInFlight []string
+	policy := s.reader.isCheckDue
+	for range maxChecks {
+		b, err := s.reader.readBatch(ctx, noneInFlight, s.writer.batchSize(), policy)
+		if err != nil {
+			return nil, err
+		}
+		if b.needsCheck {
+			if err := s.check(ctx, b.Control); err != nil {
+				return nil, err
+			}
+			// Read again. The next routine check can wait until after this batch.
+			policy = s.reader.isCheckRequired
+			continue
+		}
+
+		if b.stopErr == nil {
+			s.lastControl = b.Control
+		}
+		// Tell a command such as drain if the check that it asked for has run.
+		s.publishAnsweredRequest(b)
+		return b, nil
+	}
+	return nil, errUnstableControl // every read called for yet another check
 }
 
 // check compares Redis with the database, and reviews the mappings for unsafe config changes. No batch may be in
@@ -101,9 +116,10 @@ func (s *Session) check(ctx context.Context, control ledger.Control) error {
 		return err
 	}
 
-	s.checkedAt = time.Now()
-	s.failedSinceCheck = false
-	s.answeredScanRequest = max(s.answeredScanRequest, control.ScanRequest())
+	s.reader.recordCheck(checkRecord{
+		endedAt:         time.Now(),
+		answeredRequest: max(s.reader.answeredRequest(), control.ScanRequest()),
+	})
 	if resumed { // the review has ended a mapping's pause, so its changes can be written now
 		s.passIsDue = true
 	}
@@ -112,7 +128,7 @@ func (s *Session) check(ctx context.Context, control ledger.Control) error {
 
 // checkDatabase detects restores, and dropped or recreated tables.
 func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) error {
-	required := s.isCheckRequired(control)
+	required := s.reader.isCheckRequired(control)
 	timeout := job.CheckInterval
 	if required {
 		timeout = job.WriteTimeout
@@ -169,7 +185,7 @@ func (s *Session) mayReachOtherDatabase() bool {
 // publishAnsweredRequest tells a waiting command, such as a drain, that its check has run. The command asks for a scan
 // and a check with a single numbered request. Publishing 7 means that the requests up to 7 need no further check.
 func (s *Session) publishAnsweredRequest(b *pendingBatch) {
-	answered := s.answeredScanRequest
+	answered := s.reader.answeredRequest()
 	switch {
 	case b.stopErr != nil:
 		// A worker that must stop writing, as in a pause or halt, runs no checks, so every request counts as answered.
@@ -177,8 +193,8 @@ func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	case b.Control.IsRewriteDue():
 		return // the database has lost commits, so the requester must wait until all keys are marked as dirty again
 	}
-	if answered > s.publishedScanRequest {
-		s.publishedScanRequest = answered
+	if answered > s.publishedRequest {
+		s.publishedRequest = answered
 		s.reporter.RecordCheckRequest(answered)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // With no_row: drop, a change is discarded if the row that it needs is missing. But a mapping with the wrong
 // primary key or foreign key would miss every row, and discard all its data. A mapping may therefore drop only a
 // few changes until it has found one row. That fact is also stored in Redis, for later workers.
-func (s *Session) recordFoundRows(ctx context.Context, b *batch.Batch) {
+func (w *writer) recordFoundRows(ctx context.Context, b *batch.Batch) {
 	for r, changes := range batch.ByRoute(b.Committed) {
 		needsExistingRows := r.Table.Write == dialect.Update || r.DropsMissingParents
 		if !needsExistingRows {
@@ -26,7 +26,7 @@ func (s *Session) recordFoundRows(ctx context.Context, b *batch.Batch) {
 		if slices.ContainsFunc(changes, foundRow) {
 			r.HasFoundRow.Store(true)
 			// If this fails, the next batch that finds a row tries again.
-			_ = s.job.Ledger.RecordFoundRow(ctx, r.Name, r.Hash)
+			_ = w.job.Ledger.RecordFoundRow(ctx, r.Name, r.Hash)
 		}
 	}
 }

@@ -15,31 +15,31 @@ import (
 // on. The index only suggests twins: Redis says whether they exist, and the database whether they share rows.
 
 // protectSharedRows revises the batch's deletes for a mapping's missing Redis keys that have a live twin.
-func (s *Session) protectSharedRows(ctx context.Context, b *pendingBatch, r *route.Route) error {
-	if index := s.twinIndexOf(r); index != nil {
+func (w *writer) protectSharedRows(ctx context.Context, b *pendingBatch, r *route.Route) error {
+	if index := w.twins.of(r); index != nil {
 		index.add(b.Keys()...)
 		if index.isOvergrown() {
-			s.twins.Delete(r)
+			w.twins.byRoute.Delete(r)
 		}
 	}
 
 	deleted := b.deletedKeys(r)
-	if len(deleted) == 0 || s.sink.SQL == nil || s.pauser.paused[r.Name] {
+	if len(deleted) == 0 || w.sink.SQL == nil || w.pauser.paused[r.Name] {
 		return nil
 	}
-	if mayShare, err := s.sink.SQL.MayShareRows(ctx, r, b.Keys()); err != nil || !mayShare {
+	if mayShare, err := w.sink.SQL.MayShareRows(ctx, r, b.Keys()); err != nil || !mayShare {
 		return err
 	}
-	index, err := s.indexTwins(ctx, b, r, deleted)
+	index, err := w.indexTwins(ctx, b, r, deleted)
 	if err != nil {
 		return err
 	}
 
-	twins, err := s.liveTwins(ctx, r, index, deleted)
+	twins, err := w.liveTwins(ctx, r, index, deleted)
 	if err != nil || len(twins) == 0 {
 		return err
 	}
-	return s.leaveRowsToTwins(ctx, b, r, twins)
+	return w.leaveRowsToTwins(ctx, b, r, twins)
 }
 
 // deletedKeys returns the Redis keys that are about to lose all their rows in a mapping's table.
@@ -60,27 +60,10 @@ func (b *pendingBatch) deletedKeys(r *route.Route) (keys []string) {
 	return keys
 }
 
-// twinIndexOf returns a mapping's index, or nil if it hasn't needed one.
-func (s *Session) twinIndexOf(r *route.Route) *twinIndex {
-	stored, _ := s.twins.Load(r)
-	index, _ := stored.(*twinIndex)
-	return index
-}
-
-// indexReported indexes a key as soon as change capture reports it, because the old name of a renamed key may be
-// flushed before the new one. It may be called concurrently with a pass.
-func (s *Session) indexReported(r *route.Route, key string) {
-	for _, member := range r.Family {
-		if index := s.twinIndexOf(member); index != nil {
-			index.add(key)
-		}
-	}
-}
-
 // indexTwins returns an index that names the twins of the deleted keys. A mapping without digests has no list of its
 // keys, so its index covers only the batch.
-func (s *Session) indexTwins(ctx context.Context, b *pendingBatch, r *route.Route, deleted []string) (*twinIndex, error) {
-	index := s.twinIndexOf(r)
+func (w *writer) indexTwins(ctx context.Context, b *pendingBatch, r *route.Route, deleted []string) (*twinIndex, error) {
+	index := w.twins.of(r)
 	if index != nil && !slices.ContainsFunc(deleted, index.hasUnnamedTwin) {
 		return index, nil
 	}
@@ -98,16 +81,16 @@ func (s *Session) indexTwins(ctx context.Context, b *pendingBatch, r *route.Rout
 	}
 
 	// A new key is either yet to be reported, or reported but unmarked, or has a digest. Looking in this order misses none.
-	s.twins.Store(r, index)
-	if s.scans != nil {
-		index.add(s.scans.UnmarkedKeys()...)
+	w.twins.byRoute.Store(r, index)
+	if w.scans != nil {
+		index.add(w.scans.UnmarkedKeys()...)
 	}
-	err := s.job.Ledger.EachDigest(ctx, r.Reader().Name, func(keys, _ []string) error {
+	err := w.job.Ledger.EachDigest(ctx, r.Reader().Name, func(keys, _ []string) error {
 		index.add(keys...)
 		return nil
 	})
 	if err != nil {
-		s.twins.Delete(r)
+		w.twins.byRoute.Delete(r)
 		return nil, err
 	}
 	index.finishLoad()
@@ -119,7 +102,7 @@ type twinsByKey map[string][]string
 
 // liveTwins removes the deleted keys from the index, and returns their twins that exist and belong to the mapping. It
 // omits a key that has none, or that exists again.
-func (s *Session) liveTwins(ctx context.Context, r *route.Route, index *twinIndex, deleted []string) (twinsByKey, error) {
+func (w *writer) liveTwins(ctx context.Context, r *route.Route, index *twinIndex, deleted []string) (twinsByKey, error) {
 	candidates := make(twinsByKey)
 	var names []string
 	for _, key := range deleted {
@@ -134,13 +117,13 @@ func (s *Session) liveTwins(ctx context.Context, r *route.Route, index *twinInde
 	}
 
 	names = lists.Distinct(names)
-	states, err := s.job.Ledger.KeyStates(ctx, names)
+	states, err := w.job.Ledger.KeyStates(ctx, names)
 	if err != nil {
 		return nil, err
 	}
 	isLive := make(map[string]bool)
 	for i, name := range names {
-		owner, _ := s.job.Routes.Match(name)
+		owner, _ := w.job.Routes.Match(name)
 		isLive[name] = states[i].Exists && owner == r.Reader()
 	}
 
@@ -156,7 +139,7 @@ func (s *Session) liveTwins(ctx context.Context, r *route.Route, index *twinInde
 
 // leaveRowsToTwins skips the delete of each Redis key whose twin has the same rows. It has the twins written again,
 // because the rows may hold the deleted key's values. With each, that is so even if the key has no rows to delete.
-func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *route.Route, twins twinsByKey) error {
+func (w *writer) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *route.Route, twins twinsByKey) error {
 	hasTwins := func(c batch.Change) bool { return c.Route == r && c.IsDelete && len(twins[c.Mark.Key]) > 0 }
 	marks := lists.Filter(b.Marks, func(mark ledger.Mark) bool { return len(twins[mark.Key]) > 0 })
 	var names []string
@@ -165,7 +148,7 @@ func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *rout
 	}
 
 	// A locked table or a full Redis must not hold up the other mappings, so only these keys wait.
-	if s.sink.SQL.IsLocked(ctx, r) || !s.markTwins(ctx, r, lists.Distinct(names)) {
+	if w.sink.SQL.IsLocked(ctx, r) || !w.markTwins(ctx, b, r, lists.Distinct(names)) {
 		for _, mark := range marks {
 			b.DeferLockedChange(&batch.Change{Route: r, Mark: mark})
 		}
@@ -181,7 +164,7 @@ func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *rout
 	deletes := lists.Filter(b.Changes, hasTwins)
 	for i := range deletes {
 		mark := deletes[i].Mark
-		isShared, err := s.sink.SQL.SharesRows(ctx, r, deletes[i].Cells, twins[mark.Key])
+		isShared, err := w.sink.SQL.SharesRows(ctx, r, deletes[i].Cells, twins[mark.Key])
 		if err != nil {
 			return err
 		}
@@ -197,12 +180,12 @@ func (s *Session) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *rout
 }
 
 // markTwins marks keys as dirty for a later batch, even if they are in this one, and reports whether it succeeded.
-func (s *Session) markTwins(ctx context.Context, r *route.Route, twins []string) bool {
-	if _, err := s.job.Ledger.MarkReported(ctx, r.Reader().Name, twins, ledger.IgnoreGone); err != nil {
-		s.job.WarnOnce(r.Name, "failed to mark a Redis key that may share a deleted key's row; will retry", "error", err)
+func (w *writer) markTwins(ctx context.Context, b *pendingBatch, r *route.Route, twins []string) bool {
+	if _, err := w.job.Ledger.MarkReported(ctx, r.Reader().Name, twins, ledger.IgnoreGone); err != nil {
+		w.job.WarnOnce(r.Name, "failed to mark a Redis key that may share a deleted key's row; will retry", "error", err)
 		return false
 	}
-	s.rechecks.Forget(twins...) // their items are unchanged, but their rows aren't
-	s.passIsDue = true
+	w.rechecks.Forget(twins...) // their items are unchanged, but their rows aren't
+	b.hasMarkedTwins = true
 	return true
 }

@@ -29,7 +29,7 @@ const (
 // later passes accompany it, so it scans first and waits briefly for locked rows. It fails with dialect.ErrBusy if
 // they stay locked.
 func (s *Session) Pass(ctx context.Context) (Stats, error) {
-	defer s.storeHandoff(ctx) // any Pass may be the session's last
+	defer s.reader.storeHandoff(ctx) // any Pass may be the session's last
 
 	if err := s.scanPolledMappings(ctx); err != nil {
 		return Stats{}, err
@@ -77,7 +77,7 @@ func (s *Session) passUntilUnlocked(ctx context.Context) (Stats, error) {
 	}
 
 	deadline := time.Now().Add(lockedRowsTimeout)
-	for s.hasLockedRows() {
+	for s.writer.hasLockedRows(s.consumer) {
 		if time.Now().After(deadline) {
 			return total, fmt.Errorf("flush: some changes are still pending: %w", dialect.ErrBusy)
 		}
@@ -114,34 +114,23 @@ func (s *Session) pass(ctx, work context.Context, isOver stopCondition) (Stats, 
 }
 
 func (s *Session) beginPass() {
-	s.passIsDue = false
+	continuesWork := s.passFailed || s.passTimedOut
+	s.reader.beginPass()
+	s.writer.beginPass(continuesWork)
+
 	s.total = Stats{}
-	s.seenRequests = requestsNotRead // each pass reads the operator requests anew
-	// A pass that continues the work of the previous one keeps its counts for the limit on parked keys.
-	if !s.passFailed && !s.passTimedOut {
-		clear(s.parkLimiter.tallies)
-	}
+	s.passIsDue = false
 	s.passTimedOut = false
 }
 
 func (s *Session) endPass(err error) {
 	s.passFailed = isFailure(err)
-	if s.passFailed {
-		s.sizer.AdjustAfterFailedPass()
-		s.failedSinceCheck = true // the next pass starts with a check
-	}
-	if err != nil {
-		s.rechecks.ForgetAll() // a commit may be in doubt, or the job may have halted
-	} else {
-		s.suspectsTimeout = false
-	}
-	s.waiting.ForgetAbandoned(time.Now())
-	s.parkLog.rotate(s.job)
-	clear(s.broken) // forget which mappings had all their rows rejected in this pass
-	if s.consumer != nil {
-		s.consumer.EndPass(s.passFailed)
-	}
+	s.reader.endPass(err)
+	s.writer.endPass(err)
 }
+
+// requestPass makes the next pass start without a delay if isDue is true.
+func (s *Session) requestPass(isDue bool) { s.passIsDue = s.passIsDue || isDue }
 
 // isFailure reports whether a pass that returned err has failed. A paused or halted job doesn't count as a failure.
 func isFailure(err error) bool {
@@ -157,7 +146,7 @@ func (s *Session) flushAll(ctx, work context.Context, isOver stopCondition) erro
 	}
 
 	shouldStop := func(b *pendingBatch) bool {
-		if s.readers.beginsAfter(b) {
+		if s.isPaced && s.writer.owesTurnAfter(b) {
 			s.passIsDue = true
 			return true
 		}
@@ -175,4 +164,26 @@ func (s *Session) flushAll(ctx, work context.Context, isOver stopCondition) erro
 			return err
 		}
 	}
+}
+
+// flushBatches flushes batches until no changes are pending, or shouldStop returns true.
+func (s *Session) flushBatches(ctx, work context.Context, shouldStop stopCondition) error {
+	first, err := s.readAlone(work)
+	if err != nil {
+		return err
+	}
+
+	// The first batch also says whether the job has parked keys or deferred marks. Clear the parked keys that have left
+	// Redis, and return the deferred marks that are due to the dirty set.
+	s.unparkRemoved(work, first)
+	passIsDue, err := s.writer.requeueMarks(work, &first.Page)
+	if err != nil {
+		return err
+	}
+	s.requestPass(passIsDue)
+
+	s.sweepCursors(work, first)
+
+	p := &pipeline{session: s, reader: s.reader, writer: s.writer, shouldStop: shouldStop, toWrite: first}
+	return p.run(ctx, work)
 }

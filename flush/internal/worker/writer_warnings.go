@@ -11,7 +11,7 @@ import (
 
 // warnOfUnits warns once per column about timestamps near 1970, which suggest that the mapping has the wrong
 // time unit.
-func (s *Session) warnOfUnits(change *batch.Change) {
+func (w *writer) warnOfUnits(change *batch.Change) {
 	table := change.Route.Table
 	firstRow := change.Cells
 	if len(change.Set) > 0 {
@@ -36,7 +36,7 @@ func (s *Session) warnOfUnits(change *batch.Change) {
 		const message = "a time is stored as one of 1970; " +
 			"if the application counts in another unit, correct the type in the mapping and resync"
 		mapping := change.Route.Name
-		s.job.WarnOnce(mapping+" "+column.Name, message,
+		w.job.WarnOnce(mapping+" "+column.Name, message,
 			"table", mapping,
 			"column", column.Name,
 			"key", change.Mark.Key,
@@ -46,11 +46,11 @@ func (s *Session) warnOfUnits(change *batch.Change) {
 }
 
 // warnOfSimilarFields warns once per column that its field is missing but may exist under a similar name.
-func (s *Session) warnOfSimilarFields(warnings []batch.Parking) {
+func (w *writer) warnOfSimilarFields(warnings []batch.Parking) {
 	const message = "a column gets NULL or its default, although the key has something with a similar name; " +
 		"if that is the field, correct the mapping and resync"
 	for _, p := range warnings {
-		s.job.WarnOnce(p.Table+" "+p.Column, message,
+		w.job.WarnOnce(p.Table+" "+p.Column, message,
 			"table", p.Table, "column", p.Column, "key", p.Name(), "reason", p.Reason)
 	}
 }

@@ -38,17 +38,17 @@ func (r rejection) parkingFor(change *batch.Change) batch.Parking {
 }
 
 // explainRejection describes a rejection, and identifies the offending column if it can.
-func (s *Session) explainRejection(
+func (w *writer) explainRejection(
 	ctx context.Context, change *batch.Change, class dialect.Class, txErr error,
 ) rejection {
-	rejected := rejection{class: class, code: s.sink.Code(txErr), reason: s.errorText(txErr)}
-	if class != dialect.BadRow || s.sink.SQL == nil {
+	rejected := rejection{class: class, code: w.sink.Code(txErr), reason: w.errorText(txErr)}
+	if class != dialect.BadRow || w.sink.SQL == nil {
 		return rejected
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	bad := s.sink.SQL.FindBadValue(ctx, change, txErr)
+	bad := w.sink.SQL.FindBadValue(ctx, change, txErr)
 	if bad == nil {
 		return rejected
 	}
@@ -66,8 +66,8 @@ func (s *Session) explainRejection(
 const maxReasonBytes = 500
 
 // errorText returns the text of the database's own error.
-func (s *Session) errorText(err error) string {
-	if failure := s.sink.AsTableError(err); failure != nil {
+func (w *writer) errorText(err error) string {
+	if failure := w.sink.AsTableError(err); failure != nil {
 		err = failure.Err
 	}
 	text := err.Error()

@@ -11,25 +11,25 @@ import (
 
 // addDeletes adds deletes for the rows whose entries were removed from the batch's Redis keys. For example, if the
 // table has rows for the fields a and b of the hash cart:7, whose contents are now just a, the row for b must go.
-func (s *Session) addDeletes(ctx context.Context, b *pendingBatch) error {
-	s.pauser.addPauses(b.Control)
-	for _, r := range s.job.Routes {
+func (w *writer) addDeletes(ctx context.Context, b *pendingBatch) error {
+	w.pauser.addPauses(b.Control)
+	for _, r := range w.job.Routes {
 		contents := b.ContentsOf(r)
-		err := s.addMappingDeletes(ctx, b, r, contents)
+		err := w.addMappingDeletes(ctx, b, r, contents)
 		if err == nil {
-			err = s.protectSharedRows(ctx, b, r)
+			err = w.protectSharedRows(ctx, b, r)
 		}
-		if err != nil && s.sink.Class(err) == dialect.BadSchema {
-			err = s.pauser.pauseTemporarily(ctx, r.Name, err.Error())
+		if err != nil && w.sink.Class(err) == dialect.BadSchema {
+			err = w.pauser.pauseTemporarily(ctx, r.Name, err.Error())
 		}
 		if err != nil {
 			return err
 		}
 
 		// Set a paused mapping's keys aside until it resumes. This comes last because a schema error may pause it.
-		if s.pauser.paused[r.Name] {
+		if w.pauser.paused[r.Name] {
 			for _, c := range contents {
-				b.DeferMark(s.job.Keys.Held(r.Name), c.Mark)
+				b.DeferMark(w.job.Keys.Held(r.Name), c.Mark)
 			}
 		}
 	}
@@ -37,13 +37,13 @@ func (s *Session) addDeletes(ctx context.Context, b *pendingBatch) error {
 }
 
 // addMappingDeletes adds the deletes for one mapping.
-func (s *Session) addMappingDeletes(
+func (w *writer) addMappingDeletes(
 	ctx context.Context, b *pendingBatch, r *route.Route, contents []batch.Contents,
 ) error {
-	if len(contents) == 0 || s.pauser.paused[r.Name] {
+	if len(contents) == 0 || w.pauser.paused[r.Name] {
 		return nil
 	}
-	if s.sink.SQL != nil && s.sink.SQL.IsLocked(ctx, r) {
+	if w.sink.SQL != nil && w.sink.SQL.IsLocked(ctx, r) {
 		// Reading a locked table would make the other mappings wait, so retry these Redis keys later.
 		for _, c := range contents {
 			b.DeferLockedChange(&batch.Change{Route: r, Mark: c.Mark})
@@ -51,7 +51,7 @@ func (s *Session) addMappingDeletes(
 		return nil
 	}
 
-	if err := batch.AddDeletes(ctx, s.job, s.sink.Rows, b.Batch, r); err != nil {
+	if err := batch.AddDeletes(ctx, w.job, w.sink.Rows, b.Batch, r); err != nil {
 		return err
 	}
 	isDelete := func(c batch.Change) bool { return c.Route == r && c.IsDelete }
@@ -60,15 +60,15 @@ func (s *Session) addMappingDeletes(
 	}
 
 	// A pause doesn't wait for the batches in flight, so the operator may have imported these rows since pausing.
-	control, err := s.job.Ledger.ReadControl(ctx)
+	control, err := w.job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
 	// Hold back the other changes too, because they may depend on a delete, such as one that frees a unique value.
-	s.pauser.addPauses(control)
+	w.pauser.addPauses(control)
 	if control.IsPaused() {
-		for _, mapping := range s.job.Routes {
-			s.pauser.paused[mapping.Name] = true // until the next pass reloads the pauses
+		for _, mapping := range w.job.Routes {
+			w.pauser.paused[mapping.Name] = true // until the next pass reloads the pauses
 		}
 	}
 	return nil

@@ -9,26 +9,26 @@ import (
 // A large key is read over several batches, and one waiting change must not delay the rest of it. If a field on page 1
 // of a three-page hash has a locked row, pages 2 and 3 are still written, and only then is the mark moved. The receipt
 // therefore also records how far each paged key and stream was read.
-func (s *Session) deferWaitingMarks(b *batch.Batch, rcpt *receipt) {
+func (w *writer) deferWaitingMarks(b *batch.Batch, rcpt *receipt) {
 	if b.HasLockedRows {
-		s.hasLockedMarks = true
+		w.hasLockedMarks = true
 	}
 
 	alreadyDeferred := b.DeferredKeys() // mostly the keys of paused mappings, which record no progress
 	rcpt.WaitingSince = b.AdvanceWaitTimes()
 
-	s.advancePagedKeys(b, rcpt, alreadyDeferred)
-	s.advanceStreamTails(b, rcpt, alreadyDeferred)
-	s.deferWholeKeys(b)
-	s.waitingMarks += len(b.DeferredMarks[s.job.Keys.Waiting])
+	w.advancePagedKeys(b, rcpt, alreadyDeferred)
+	w.advanceStreamTails(b, rcpt, alreadyDeferred)
+	w.deferWholeKeys(b)
+	w.waitingMarks += len(b.DeferredMarks[w.job.Keys.Waiting])
 }
 
 // advancePagedKeys records the progress of paged keys. After the last page, it defers those that need a retry.
-func (s *Session) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
+func (w *writer) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
 	for _, page := range b.Pages {
 		key := page.StartMark.Key
 		if alreadyDeferred[key] {
-			s.rechecks.Forget(key) // part of the page may have been written
+			w.rechecks.Forget(key) // part of the page may have been written
 			delete(rcpt.WaitingSince, key)
 			continue
 		}
@@ -38,7 +38,7 @@ func (s *Session) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferre
 		}
 		rcpt.pages = append(rcpt.pages, page)
 		if page.Waits && page.IsComplete() {
-			b.DeferMark(s.job.Keys.Waiting, page.StartMark)
+			b.DeferMark(w.job.Keys.Waiting, page.StartMark)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func (s *Session) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferre
 //
 // For example, a batch reads entries 1 to 100, and entry 5 has to wait. The stored cursor stays before 5, but the next
 // batch may still continue at 101.
-func (s *Session) advanceStreamTails(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
+func (w *writer) advanceStreamTails(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
 	hasParked := make(map[string]bool)
 	for _, parking := range b.Parks {
 		hasParked[parking.Mark.Key] = true
@@ -55,7 +55,7 @@ func (s *Session) advanceStreamTails(b *batch.Batch, rcpt *receipt, alreadyDefer
 
 	for _, tail := range b.Tails {
 		key := tail.Mark.Key
-		if alreadyDeferred[key] || s.pauser.paused[tail.Route.Name] {
+		if alreadyDeferred[key] || w.pauser.paused[tail.Route.Name] {
 			delete(rcpt.WaitingSince, key)
 			continue
 		}
@@ -65,13 +65,13 @@ func (s *Session) advanceStreamTails(b *batch.Batch, rcpt *receipt, alreadyDefer
 		earlierEntryWaits := tail.IsAhead()
 		needsRetry := hasWaitingChanges(b, key) || earlierEntryWaits
 		if needsRetry && !tail.ContinuesRound() {
-			b.DeferMark(s.job.Keys.Waiting, tail.Mark)
+			b.DeferMark(w.job.Keys.Waiting, tail.Mark)
 		}
 	}
 }
 
 // deferWholeKeys defers the keys that have waiting changes and were read as one value.
-func (s *Session) deferWholeKeys(b *batch.Batch) {
+func (w *writer) deferWholeKeys(b *batch.Batch) {
 	if len(b.Waiting) == 0 {
 		return
 	}
@@ -84,7 +84,7 @@ func (s *Session) deferWholeKeys(b *batch.Batch) {
 	}
 	for _, mark := range b.Marks {
 		if hasWaitingChanges(b, mark.Key) && !readInParts[mark.Key] {
-			b.DeferMark(s.job.Keys.Waiting, mark)
+			b.DeferMark(w.job.Keys.Waiting, mark)
 		}
 	}
 }

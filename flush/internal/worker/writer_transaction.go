@@ -37,18 +37,18 @@ func (tx txResult) mayBeServerTimeout() bool {
 }
 
 // limitsFor returns the limits of a transaction.
-func (s *Session) limitsFor(b *pendingBatch, changes []batch.Change) sink.Limits {
-	limits := sink.Limits{LockPolicy: s.waiting.LockPolicyFor(changes, time.Now())}
+func (w *writer) limitsFor(b *pendingBatch, changes []batch.Change) sink.Limits {
+	limits := sink.Limits{LockPolicy: w.waiting.LockPolicyFor(changes, time.Now())}
 	if !b.ignoresSizer {
-		limits.Deadline = s.sizer.Deadline(changes)
+		limits.Deadline = w.sizer.Deadline(changes)
 	}
 	return limits
 }
 
 // runTransaction runs tx. Its timeout lets a standby take over if the database stops responding to this worker.
-func (s *Session) runTransaction(ctx context.Context, tx transaction) txResult {
+func (w *writer) runTransaction(ctx context.Context, tx transaction) txResult {
 	began := time.Now()
-	checkpointUpdate := s.tracker.NextStep(tx.position)
+	checkpointUpdate := w.tracker.NextStep(tx.position)
 	result := txResult{transaction: tx}
 	ctx = sink.WithTxOptions(ctx, sink.TxOptions{
 		Limits: tx.limits,
@@ -61,23 +61,23 @@ func (s *Session) runTransaction(ctx context.Context, tx transaction) txResult {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 
-	result.err = s.sink.Write(ctx, s.txNumber, tx.changes)
+	result.err = w.sink.Write(ctx, w.txNumber, tx.changes)
 	// The update itself records whether it was committed, so the tracker gets it even after an error.
-	s.tracker.RecordStep(checkpointUpdate)
+	w.tracker.RecordStep(checkpointUpdate)
 
 	result.took = time.Since(began)
-	s.traceTransaction(result)
-	s.traceCommit(result)
+	w.traceTransaction(result)
+	w.traceCommit(result)
 	return result
 }
 
 // runEmptyTransaction tests whether the database accepts a transaction without any changes.
-func (s *Session) runEmptyTransaction(ctx context.Context) error {
-	return s.runTransaction(ctx, transaction{}).err
+func (w *writer) runEmptyTransaction(ctx context.Context) error {
+	return w.runTransaction(ctx, transaction{}).err
 }
 
-func (s *Session) traceTransaction(tx txResult) {
-	if s.trace.Transaction == nil {
+func (w *writer) traceTransaction(tx txResult) {
+	if w.trace.Transaction == nil {
 		return
 	}
 	byMapping := make(map[string]Stats)
@@ -91,5 +91,19 @@ func (s *Session) traceTransaction(tx txResult) {
 		stats.countChange(change)
 		byMapping[change.Route.Name] = stats
 	}
-	s.trace.Transaction(TransactionTrace{Took: tx.took, Err: tx.err, Tables: byMapping})
+	w.trace.Transaction(TransactionTrace{Took: tx.took, Err: tx.err, Tables: byMapping})
+}
+
+// traceCommit reports the outcome of a transaction to Trace.Committed.
+func (w *writer) traceCommit(tx txResult) {
+	if w.trace.Committed == nil || sink.FailedBeforeCommit(tx.err) {
+		return
+	}
+	if tx.err != nil {
+		w.commits.recordDoubt(tx.changes)
+		return
+	}
+	if changes := w.commits.selectNew(tx.changes); len(changes) > 0 {
+		w.trace.Committed(changes)
+	}
 }

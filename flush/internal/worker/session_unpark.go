@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -67,7 +67,7 @@ func (s *Session) unpark(ctx context.Context, b *pendingBatch, removed []ledger.
 	s.job.Log.Info("unparked keys or entries that no longer exist in Redis",
 		"count", len(removed), "key", removed[0].Key)
 
-	lost := lists.Filter(removed, func(parked ledger.Parked) bool { return s.rowsOutliveKey(parked.Key) })
+	lost := lists.Filter(removed, func(parked ledger.Parked) bool { return rowsOutliveKey(s.job.Routes, parked.Key) })
 	if err := s.job.Ledger.RecordUnwritten(ctx, lost); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Session) unpark(ctx context.Context, b *pendingBatch, removed []ledger.
 
 // forgetValue makes a removed key or entry count as changed if it reappears with the same value.
 func (s *Session) forgetValue(parked *ledger.Parked, control ledger.Control, ack *ledger.Ack) {
-	s.pager.ForgetItems([]*rows.Item{{Key: parked.Key, Name: parked.EntryName()}})
+	s.reader.forgetParked(parked)
 	r, _ := s.job.Routes.Match(parked.Key)
 	if r == nil {
 		return
@@ -94,8 +94,8 @@ func (s *Session) forgetValue(parked *ledger.Parked, control ledger.Control, ack
 
 // rowsOutliveKey reports whether a Redis key's rows are meant to stay after the key is gone. If so, a value that
 // expires while it is parked is lost. Otherwise, its row would have been deleted anyway.
-func (s *Session) rowsOutliveKey(key string) bool {
-	r, _ := s.job.Routes.Match(key)
+func rowsOutliveKey(routes route.Routes, key string) bool {
+	r, _ := routes.Match(key)
 	switch {
 	case r == nil:
 		return false // no mapping writes this key
@@ -108,26 +108,4 @@ func (s *Session) rowsOutliveKey(key string) bool {
 	default:
 		return true
 	}
-}
-
-// findUnwritten returns the batch's parked keys whose values are lost. Of the parked keys that have left Redis
-// (b.Vanished), it leaves out those that the application marked as deleted.
-func (s *Session) findUnwritten(b *batch.Batch) []ledger.Parked {
-	if len(b.Vanished) == 0 {
-		return nil
-	}
-
-	markedAsChanged := make(map[string]bool)
-	for _, mark := range b.Skips { // missing keys whose rows are kept
-		markedAsChanged[mark.Key] = !mark.IsDelete()
-	}
-	for _, marks := range b.MarksToTake { // keys of take mappings
-		for _, mark := range marks {
-			markedAsChanged[mark.Key] = !mark.IsDelete()
-		}
-	}
-
-	return lists.Filter(b.Vanished, func(parked ledger.Parked) bool {
-		return markedAsChanged[parked.Key] && s.rowsOutliveKey(parked.Key)
-	})
 }

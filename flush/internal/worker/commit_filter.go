@@ -2,7 +2,6 @@ package worker
 
 import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
 // A commitFilter selects the changes to report to Trace.Committed.
@@ -13,20 +12,6 @@ type commitFilter struct {
 	// inDoubt has the identity hashes of repeated items whose rows a failed transaction may have corrected. If it
 	// committed after all, the retry finds them unchanged.
 	inDoubt map[uint64]bool
-}
-
-// traceCommit reports the outcome of a transaction to Trace.Committed.
-func (s *Session) traceCommit(tx txResult) {
-	if s.trace.Committed == nil || sink.FailedBeforeCommit(tx.err) {
-		return
-	}
-	if tx.err != nil {
-		s.commits.recordDoubt(tx.changes)
-		return
-	}
-	if changes := s.commits.selectNew(tx.changes); len(changes) > 0 {
-		s.trace.Committed(changes)
-	}
 }
 
 func (f *commitFilter) recordDoubt(changes []batch.Change) {

@@ -11,14 +11,14 @@ import (
 )
 
 // handleFailure handles a transaction error that the changes or their table may have caused.
-func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, tx txResult) error {
-	switch class := s.classifyError(ctx, tx.changes, tx.err); class {
+func (w *writer) handleFailure(ctx context.Context, b *pendingBatch, tx txResult) error {
+	switch class := w.classifyError(ctx, tx.changes, tx.err); class {
 	case dialect.BadSchema:
-		return s.handleSchemaError(ctx, b, tx)
+		return w.handleSchemaError(ctx, b, tx)
 	case dialect.BadReference:
-		return s.handleMissingParents(ctx, b, tx)
+		return w.handleMissingParents(ctx, b, tx)
 	case dialect.BadRow, dialect.Unclear:
-		return s.isolateRejected(ctx, b, tx, class)
+		return w.isolateRejected(ctx, b, tx, class)
 	default:
 		return tx.err
 	}
@@ -26,20 +26,20 @@ func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, tx txResul
 
 // classifyError classifies a transaction error. If the error seems to concern the whole table (BadSchema) or has no
 // known cause (Unclear), it looks for a value that is invalid for its column, and returns BadRow if there is one.
-func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txErr error) dialect.Class {
-	class := s.sink.Class(txErr)
+func (w *writer) classifyError(ctx context.Context, changes []batch.Change, txErr error) dialect.Class {
+	class := w.sink.Class(txErr)
 	if class != dialect.BadSchema && class != dialect.Unclear {
 		return class
 	}
-	failure := s.sink.AsTableError(txErr)
-	if failure == nil || s.sink.SQL == nil {
+	failure := w.sink.AsTableError(txErr)
+	if failure == nil || w.sink.SQL == nil {
 		// The values can't be checked, because the error names no mapping or the job has a custom sink.
 		return class
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	if s.sink.SQL.HasBadValue(ctx, changes, failure.Table) {
+	if w.sink.SQL.HasBadValue(ctx, changes, failure.Table) {
 		return dialect.BadRow
 	}
 	return class
@@ -47,24 +47,24 @@ func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txE
 
 // handleSchemaError pauses the mapping whose table rejects every row, and repeats the write, which then sets that
 // mapping's changes aside.
-func (s *Session) handleSchemaError(ctx context.Context, b *pendingBatch, tx txResult) error {
-	failure := s.sink.AsTableError(tx.err)
+func (w *writer) handleSchemaError(ctx context.Context, b *pendingBatch, tx txResult) error {
+	failure := w.sink.AsTableError(tx.err)
 	if failure == nil {
 		return tx.err
 	}
 	mapping := failure.Table
-	s.broken[mapping] = true
-	if err := s.pauser.pauseTemporarily(ctx, mapping, failure.Err.Error()); err != nil {
+	w.broken[mapping] = true
+	if err := w.pauser.pauseTemporarily(ctx, mapping, failure.Err.Error()); err != nil {
 		return err
 	}
-	return s.writeChanges(ctx, b, tx.changes)
+	return w.writeChanges(ctx, b, tx.changes)
 }
 
 // isolateRejected postpones or parks the change that made a transaction fail. The changes are split until one fails
 // on its own.
-func (s *Session) isolateRejected(ctx context.Context, b *pendingBatch, tx txResult, class dialect.Class) error {
+func (w *writer) isolateRejected(ctx context.Context, b *pendingBatch, tx txResult, class dialect.Class) error {
 	if len(tx.changes) > 1 {
-		return s.writeInParts(ctx, b, tx)
+		return w.writeInParts(ctx, b, tx)
 	}
 
 	change := &tx.changes[0]
@@ -74,60 +74,60 @@ func (s *Session) isolateRejected(ctx context.Context, b *pendingBatch, tx txRes
 	}
 	if class == dialect.Unclear {
 		// The change isn't at fault if a transaction fails even without it.
-		if err := s.runEmptyTransaction(ctx); err != nil {
+		if err := w.runEmptyTransaction(ctx); err != nil {
 			return tx.err
 		}
 	}
-	if s.tryWaitForDependency(change, class, tx.err) {
-		return s.writeLater(ctx, b, change)
+	if w.tryWaitForDependency(change, class, tx.err) {
+		return w.writeLater(ctx, b, change)
 	}
 
-	if s.mayGetMissingRow(ctx, b, change, class, tx.err) {
-		if needsTx := s.waiting.PostponeForParent(b.Batch, &b.taken.Retries, change); !needsTx {
+	if w.mayGetMissingRow(ctx, b, change, class, tx.err) {
+		if needsTx := w.waiting.PostponeForParent(b.Batch, &b.taken.Retries, change); !needsTx {
 			return nil
 		}
-		return s.writeChanges(ctx, b, tx.changes)
+		return w.writeChanges(ctx, b, tx.changes)
 	}
 
-	rejected := s.explainRejection(ctx, change, class, tx.err)
+	rejected := w.explainRejection(ctx, change, class, tx.err)
 	if change.IsConsumed() {
 		flagForParking(change, rejected)
-		return s.writeChanges(ctx, b, []batch.Change{*change})
+		return w.writeChanges(ctx, b, []batch.Change{*change})
 	}
-	return s.retryOrParkDirtyKey(ctx, b, change, rejected)
+	return w.retryOrParkDirtyKey(ctx, b, change, rejected)
 }
 
 // writeInParts splits the changes of a rejected transaction around the one that its error points to, or else in halves,
 // and writes the parts in order.
-func (s *Session) writeInParts(ctx context.Context, b *pendingBatch, tx txResult) error {
-	suspect, ok := s.findSuspect(tx)
+func (w *writer) writeInParts(ctx context.Context, b *pendingBatch, tx txResult) error {
+	suspect, ok := w.findSuspect(tx)
 	if !ok {
-		return s.writeHalves(ctx, b, tx.changes)
+		return w.writeHalves(ctx, b, tx.changes)
 	}
 
-	if err := s.writeChanges(ctx, b, tx.changes[:suspect]); err != nil {
+	if err := w.writeChanges(ctx, b, tx.changes[:suspect]); err != nil {
 		return err
 	}
-	if err := s.writeChanges(ctx, b, tx.changes[suspect:suspect+1]); err != nil {
+	if err := w.writeChanges(ctx, b, tx.changes[suspect:suspect+1]); err != nil {
 		return err
 	}
 	rest := tx.changes[suspect+1:]
 	if suspect < len(tx.changes)/4 {
 		// Otherwise, a long run of rejected changes would resend nearly the whole batch for each of them.
-		return s.writeHalves(ctx, b, rest)
+		return w.writeHalves(ctx, b, rest)
 	}
-	return s.writeChanges(ctx, b, rest)
+	return w.writeChanges(ctx, b, rest)
 }
 
-func (s *Session) findSuspect(tx txResult) (index int, ok bool) {
-	if s.sink.SQL == nil {
+func (w *writer) findSuspect(tx txResult) (index int, ok bool) {
+	if w.sink.SQL == nil {
 		return 0, false
 	}
 	mapping := ""
-	if failure := s.sink.AsTableError(tx.err); failure != nil {
+	if failure := w.sink.AsTableError(tx.err); failure != nil {
 		mapping = failure.Table
 	}
-	return s.sink.SQL.FindSuspect(tx.changes, mapping, tx.err)
+	return w.sink.SQL.FindSuspect(tx.changes, mapping, tx.err)
 }
 
 // flagForParking makes the next transaction with this consumed entry store it in lockkeeper_parked.
@@ -141,22 +141,22 @@ func flagForParking(change *batch.Change, rejected rejection) {
 }
 
 // retryOrParkDirtyKey leaves a dirty key's rejected change for a later batch if a retry may help, or else parks it.
-func (s *Session) retryOrParkDirtyKey(
+func (w *writer) retryOrParkDirtyKey(
 	ctx context.Context, b *pendingBatch, change *batch.Change, rejected rejection,
 ) error {
 	parking := rejected.parkingFor(change)
 	if rejected.mayBeTemporary() {
-		hasAttemptsLeft := s.waiting.CountRejection(change, time.Now())
+		hasAttemptsLeft := w.waiting.CountRejection(change, time.Now())
 		if hasAttemptsLeft {
 			b.DeferChange(change)
 			return nil
 		}
 	}
-	return s.parkDirtyKey(ctx, b, &parking)
+	return w.parkDirtyKey(ctx, b, &parking)
 }
 
 // parkDirtyKey makes the batch's acknowledgment park a dirty key or one of its entries. It may pause the mapping.
-func (s *Session) parkDirtyKey(ctx context.Context, b *pendingBatch, parking *batch.Parking) error {
+func (w *writer) parkDirtyKey(ctx context.Context, b *pendingBatch, parking *batch.Parking) error {
 	b.Parks = append(b.Parks, *parking)
-	return s.parkLimiter.countAndEnforce(ctx, parking)
+	return w.parkLimiter.countAndEnforce(ctx, parking)
 }
