@@ -15,7 +15,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-const supabaseRecipe = "-- Run this as postgres"
+// These are how the recipe's two blocks start.
+const (
+	supabaseRecipe     = "-- Run this as postgres"
+	supabaseTakeTables = "ALTER TABLE lockkeeper_taken ENABLE"
+)
 
 // The README's job meets each failure of a hosted database in turn, while the application keeps counting.
 func TestSupabaseRecipe(t *testing.T) {
@@ -46,7 +50,7 @@ func TestSupabaseRecipe(t *testing.T) {
 		return storetest.QueryValue[int](t, db, fmt.Sprintf("SELECT count(*) FROM articles WHERE views = id * %d", rounds)) == articles
 	}
 
-	// The recipe's last statement is the policy for the application's table, which is left for later.
+	// The first block's last statement is the policy for the application's table, which is left for later.
 	recipe := strings.TrimSpace(findBlock(t, "docs/reference/databases.md", supabaseRecipe))
 	lastLine := strings.LastIndex(recipe, "\n")
 	storetest.Exec(t, db, fmt.Sprintf(`CREATE ROLE anon; CREATE ROLE authenticated;
@@ -54,6 +58,7 @@ func TestSupabaseRecipe(t *testing.T) {
 		INSERT INTO articles SELECT id, 'ann', 0 FROM generate_series(1, %d) AS id`, articles))
 	storetest.Exec(t, db, flush("migrate", "--print").Stdout)
 	storetest.Exec(t, db, recipe[:lastLine])
+	storetest.Exec(t, db, findBlock(t, "docs/reference/databases.md", supabaseTakeTables))
 
 	countViews()
 	proxy.RejectLogins(true)
@@ -73,8 +78,7 @@ func TestSupabaseRecipe(t *testing.T) {
 	worker.AssertLogged(t, "the database is read-only")
 
 	storetest.Exec(t, db, `CREATE POLICY owners ON articles USING (owner = current_setting('request.user', true));
-		ALTER TABLE articles ENABLE ROW LEVEL SECURITY; ALTER TABLE lockkeeper_fence ENABLE ROW LEVEL SECURITY;
-		ALTER TABLE lockkeeper_taken ENABLE ROW LEVEL SECURITY; ALTER TABLE lockkeeper_parked ENABLE ROW LEVEL SECURITY`)
+		ALTER TABLE articles ENABLE ROW LEVEL SECURITY`)
 	countViews()
 	worker.WaitForLog("mapping paused; its changes are kept")
 	countViews()
@@ -90,6 +94,11 @@ func TestSupabaseRecipe(t *testing.T) {
 	assert.True(t, isExact(), "each view must be written once")
 	assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT count(*) FROM lockkeeper_parked"), 0)
 	assert.Equal(t, fmt.Sprint(redis.Do(t, "KEYS", "hits:*")), "[]")
+
+	// A restore creates the tables anew, so the database's default privileges apply again, and undo the REVOKE:
+	// https://www.postgresql.org/docs/current/sql-alterdefaultprivileges.html.
+	const unprotected = "SELECT count(*) FROM pg_tables WHERE tablename LIKE 'lockkeeper%' AND NOT rowsecurity"
+	assert.Equal(t, storetest.QueryValue[int](t, db, unprotected), 0, "row-level security must protect each table")
 }
 
 // findBlock returns the fenced block of a page that starts with prefix.
