@@ -2,6 +2,7 @@ package packaging_test
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -39,6 +40,12 @@ var tasks = map[string]func(*task){
 	"Remove Lockkeeper":                             removeLockkeeper,
 }
 
+// variants has functions that follow a section again, in another situation.
+var variants = map[string]map[string]func(*task){
+	"Back up and restore":        {"on SQLite": restoreSQLite},
+	"Upgrade or move PostgreSQL": {"when the dump fails halfway": failToMovePostgres},
+}
+
 // A task is a reader with the blocks of one section that have not run yet.
 type task struct {
 	*reader
@@ -60,18 +67,25 @@ func followTasks(t *testing.T, m *machine, u usedKeys, files map[string]string, 
 			continue
 		}
 		u[name] = true
-		t.Run(name, func(t *testing.T) {
-			require.True(t, follow != nil, "add this section to the tasks table")
-			k := &task{reader: newReader(t, m, u, files, page), blocks: section}
-			t.Cleanup(k.stop)
-			k.createData()
-			k.app = newLiveApplication(t)
-			k.app.start(m.redis)
+		situations := map[string]func(*task){name: follow}
+		for situation, variant := range variants[name] {
+			situations[name+" "+situation] = variant
+		}
 
-			follow(k)
+		for _, situation := range slices.Sorted(maps.Keys(situations)) {
+			t.Run(situation, func(t *testing.T) {
+				require.True(t, follow != nil, "add this section to the tasks table")
+				k := &task{reader: newReader(t, m, u, files, page), blocks: section}
+				t.Cleanup(k.stop)
+				k.createData()
+				k.app = newLiveApplication(t)
+				k.app.start(m.redis)
 
-			assert.Len(t, k.blocks, 0, "every block of the section must run")
-		})
+				situations[situation](k)
+
+				assert.Len(t, k.blocks, 0, "every block of the section must run")
+			})
+		}
 	}
 }
 
@@ -86,15 +100,20 @@ func (k *task) createData() {
 	k.redis("HSET player:7 name Ann points 12")
 }
 
-// runNextBlock runs the section's next block and returns its output. Statements that start with one of the failing
-// prefixes must fail, and all others must succeed.
-func (k *task) runNextBlock(failing ...string) (out string) {
+// nextBlock returns the section's next block, which the caller runs or skips.
+func (k *task) nextBlock() string {
 	k.Helper()
 	require.Greater(k, len(k.blocks), 0, "the section has no more blocks")
 	text := k.machine.localize.Replace(k.blocks[0].text)
 	k.blocks = k.blocks[1:]
+	return text
+}
 
-	for _, statement := range statements(text) {
+// runNextBlock runs the section's next block and returns its output. Statements that start with one of the failing
+// prefixes must fail, and all others must succeed.
+func (k *task) runNextBlock(failing ...string) (out string) {
+	k.Helper()
+	for _, statement := range statements(k.nextBlock()) {
 		if readyText, ok := k.used.find(services, statement); ok {
 			k.serve(statement, readyText, 1)
 			continue
@@ -420,17 +439,59 @@ func restoreDump(k *task) {
 	k.runNextBlock()
 	k.stop() // only so that the test knows what the restore loses
 	k.serve("lockkeeper flush run -f players.yaml", workerReady, 1)
-	lost := k.atoi(k.postgres(viewsQuery))
+	written := k.atoi(k.postgres(viewsQuery))
 	k.runNextBlock()
-	lost -= k.atoi(k.postgres(viewsQuery))
+	lost := written - k.atoi(k.postgres(viewsQuery))
+	k.nextBlock() // for SQLite
 	k.runNextBlock()
+	k.continueAfterRestore()
 
+	k.assertTotals(lost)
+	saved := k.mustRun("pg_restore --data-only --table articles --file - before-restore-*.dump")
+	assert.Contains(k, saved, fmt.Sprintf("\n7\t%d\n", 1000+written), "the backup must have the erased views")
+	assert.Equal(k, k.mustRun("stat -c %a before-restore-*.dump"), "600\n")
+}
+
+// restoreSQLite restores beside a paused worker, which keeps the write-ahead log open.
+func restoreSQLite(k *task) {
+	k.mustRun("cp views.yaml players.yaml && ln -s blog.db game.db") // the names that the section uses
+	k.sqlite("PRAGMA journal_mode = WAL")
+	k.startAndDrain("players")
+	k.sqlite(".backup misnamed.db")
+	backedUp := k.atoi(strings.TrimSpace(k.mustRun(fmt.Sprintf("sqlite3 misnamed.db %q", viewsQuery))))
+	k.app.awaitWrites()
+	k.drain("players")
+
+	k.runNextBlock()
+	k.stop() // only so that the test knows what the restore loses
+	k.serve("lockkeeper flush run -f players.yaml", workerReady, 1)
+	written := k.atoi(k.sqlite(viewsQuery))
+	k.nextBlock() // for PostgreSQL
+	restore := k.nextBlock()
+
+	out, code := k.run(restore)
+	assert.NotEqual(k, code, 0, "the restore must fail without its backup", out)
+	k.assertCount(k.sqlite(viewsQuery), written)
+
+	k.mustRun("mv misnamed.db backup.db")
+	k.mustRun(restore)
+	k.assertCount(k.sqlite(viewsQuery), backedUp)
+	k.runNextBlock()
+	k.continueAfterRestore()
+
+	count := k.finish("players")
+	k.assertCount(k.sqlite(viewsQuery), count-(written-backedUp))
+	assert.Equal(k, k.mustRun("stat -c %a before-restore-*.db"), "600\n")
+	k.assertCount(strings.TrimSpace(k.mustRun(fmt.Sprintf("sqlite3 before-restore-*.db %q", viewsQuery))), written)
+}
+
+// continueAfterRestore runs the commands of "After a restore".
+func (k *task) continueAfterRestore() {
+	k.Helper()
 	k.awaitState("players", "RESTORED")
 	for _, command := range []string{"resume --accept-restored", "drain", "parked retry --in-doubt"} {
 		k.mustRun("lockkeeper flush " + command + " -f players.yaml")
 	}
-
-	k.assertTotals(lost)
 }
 
 // countInPostgres adds the mapping of views.yaml to players.yaml, so that a task also has to keep a count exact.
@@ -460,12 +521,10 @@ func movePostgres(k *task) {
 	require.NoError(k, k.machine.database.Restart())
 	k.awaitViews()
 
-	server := sqltest.Start(k, sqltest.Postgres)
-	k.mustRun("psql " + server.URL("postgres") + " -c 'CREATE ROLE flusher LOGIN' -c 'CREATE DATABASE game OWNER flusher'")
-	k.mustRun("OLD=postgres://flusher@" + k.machine.database.Addr() + "/game")
-	k.mustRun("NEW=postgres://flusher@" + server.Addr() + "/game")
+	k.startNewPostgres()
 	k.stop()
-	k.runNextBlock()
+	k.serve(k.nextBlock(), workerReady, 1)
+	k.mustRun("export LOCKKEEPER_DATABASE=$NEW") // the worker has the first terminal
 	k.runNextBlock()
 	k.assertTotals(0)
 
@@ -473,6 +532,39 @@ func movePostgres(k *task) {
 	k.mustRun("unset LOCKKEEPER_DATABASE")
 	k.startWorker("players")
 	k.awaitState("players", "OTHER DATABASE")
+}
+
+// failToMovePostgres follows the steps although the dump fails. pg_dump writes the tables' data in the order of their
+// names, and fails at one whose policies apply to its role: see --enable-row-security in
+// https://www.postgresql.org/docs/current/app-pgdump.html. The dump then has Lockkeeper's tables, but no players.
+func failToMovePostgres(k *task) {
+	k.countInPostgres()
+	k.postgres("CREATE TABLE orders (id bigint); ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+	k.Cleanup(func() { k.mustRun("psql $OLD -c 'DROP TABLE orders'") })
+	k.startAndDrain("players")
+	k.startNewPostgres()
+	k.stop()
+	k.app.awaitWrites()
+
+	k.write("move.sh", k.nextBlock())
+	out, code := k.run("timeout 2m bash move.sh") // a worker would run until it is stopped
+
+	assert.Equal(k, code, 1, out)
+	assert.Contains(k, out, `row-level security policy for table "orders"`)
+	assert.Equal(k, k.mustRun(`psql -At $NEW -c "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'"`), "0\n")
+
+	k.serve("lockkeeper flush run -f players.yaml", workerReady, 1) // on the old database, without adopting it
+	k.nextBlock()                                                   // confirms a move
+	k.assertTotals(0)
+}
+
+// startNewPostgres starts a server with an empty database, and sets $OLD and $NEW.
+func (k *task) startNewPostgres() {
+	k.Helper()
+	server := sqltest.Start(k, sqltest.Postgres)
+	k.mustRun("psql " + server.URL("postgres") + " -c 'CREATE ROLE flusher LOGIN' -c 'CREATE DATABASE game OWNER flusher'")
+	k.mustRun("export OLD=postgres://flusher@" + k.machine.database.Addr() + "/game")
+	k.mustRun("export NEW=postgres://flusher@" + server.Addr() + "/game")
 }
 
 func moveRedis(k *task) {
