@@ -93,6 +93,7 @@ func (s *access) checkListen(log *slog.Logger, address string) error {
 		return nil
 	case s.auth == nil:
 		return cli.Usagef("--listen %s: other hosts could access the dashboard without a password. Create a user and pass --users:\n"+
+			"  touch users.txt && chmod 600 users.txt\n"+
 			"  lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen %s --users users.txt", cli.QuoteArg(address), text.ShellWord(address))
 	case s.certFile == "" && s.usersFile != "":
 		log.Warn("serve: passwords and tokens are sent without encryption; use --"+certFlag+", or a proxy with TLS", "listen", address)
@@ -136,9 +137,12 @@ and is not stored anywhere.
 For an API client, use --token. The entry's second field is then the token itself, which the client
 sends in a header: Authorization: Bearer TOKEN
 
+Keep the file private: give it mode 600, and make the user that runs serve its owner.
+
 To choose your own password, run htpasswd -nB NAME, and append a space and a role to its output:
 look (read-only) or act.`,
-		Example: `  lockkeeper serve user ann --act >> users.txt
+		Example: `  touch users.txt && chmod 600 users.txt
+  lockkeeper serve user ann --act >> users.txt
   lockkeeper serve user prometheus --token >> users.txt`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {

@@ -175,6 +175,7 @@ func TestUnauthorizedAndCrossSiteRequestsChangeNothing(t *testing.T) {
 	page.As(ann).AssertAction(http.StatusOK, "was triggered", trigger, nil)
 
 	// The port is invalid, so that the command exits even if it fails to check the address.
-	const advice = "lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen 0.0.0.0:none --users users.txt\n"
+	const advice = "  touch users.txt && chmod 600 users.txt\n  lockkeeper serve user NAME >> users.txt\n" +
+		"  lockkeeper serve --listen 0.0.0.0:none --users users.txt\n"
 	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", env.Server.URL()).Assert(t, cli.ExitUsage, "", advice)
 }
