@@ -406,7 +406,7 @@ func TestExpiryRemedyCoversDecreasingCounters(t *testing.T) {
 
 	findings := diagnoseJob(env)
 
-	assert.Contains(t, fmt.Sprint(findings), "from its row and then set merge: max (merge: replace if the counter can decrease)")
+	assert.Contains(t, fmt.Sprint(findings), "from its row and then set merge: max, which discards smaller values (merge: replace if the counter can decrease)")
 }
 
 func TestDiagnoseNotesMissingPermissions(t *testing.T) {

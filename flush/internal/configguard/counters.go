@@ -212,7 +212,7 @@ func (check *counterCheck) describe() string {
 		}
 	}
 	return strings.Join(findings, reasonSeparator) + "; set merge: add, or merge: replace if the values are absolute " +
-		"(Column.Merge or Column.Overwrite in Go)"
+		"(Column.Merge or Column.Overwrite in Go); for running totals, use follow: true or scan instead of take"
 }
 
 // recordFoundDeltas updates rec in place with what the checks have found.

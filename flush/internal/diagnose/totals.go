@@ -121,5 +121,5 @@ func adviseCopying(r *route.Route) string {
 	if detectsChanges := r.Follow || r.Scan > 0 || r.HasChangedSet() || r.Mapper.Keys.IsFixed(); !detectsChanges {
 		advice += ", add follow: true"
 	}
-	return advice + ", and set merge: max (or merge: replace if they can decrease)"
+	return advice + ", and set merge: max, which discards smaller values (or merge: replace if they can decrease)"
 }

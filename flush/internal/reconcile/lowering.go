@@ -67,5 +67,6 @@ func adviseOnLowering(r *route.Route) string {
 	case r.Take:
 		advice = "if they are increments, set merge: add in the column"
 	}
-	return advice + "; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning"
+	return advice + "; for records such as high scores, set merge: max, which discards every smaller number; " +
+		"if this is meant, merge: replace ends the warning"
 }

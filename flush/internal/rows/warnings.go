@@ -25,7 +25,6 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) []flushstate.Finding {
 
 	if isSQL {
 		l.warnOfGuessedParameters()
-		l.warnOfNullParameters()
 	} else if m.IsTaken {
 		nonKeyColumns := m.columns[m.keyWidth:m.Width()]
 		for _, c := range nonKeyColumns {
@@ -167,21 +166,6 @@ func (m *Mapper) NullableParameters() (indexes []int) {
 	return indexes
 }
 
-// warnOfNullParameters looks for NullableParameters.
-func (l *linter) warnOfNullParameters() {
-	var nullable []string
-	for _, i := range l.NullableParameters() {
-		nullable = append(nullable, ":"+l.columns[i].Name)
-	}
-	if len(nullable) > 0 {
-		l.add(flushstate.Finding{
-			Problem:     "a hash contains only the fields written since it was last consumed",
-			Consequence: strings.Join(nullable, ", ") + " can be NULL, which makes a sum NULL",
-			Remedy:      "check the field names, then set default: 0, or required: true",
-		})
-	}
-}
-
 // warnOfOverwrittenCounter looks for a consumed delta that replaces the stored total instead of being added to it.
 func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
 	// Overwrites is set if the user has asked for the stored value to be replaced.
@@ -193,8 +177,9 @@ func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
 			IsWarning: value.MayBeTotal(c.Name, c.Type) && !value.IsNamedLikeLatestValue(c.Name),
 			Problem: fmt.Sprintf("each consumed value overwrites the column %s, but a consumed counter restarts at 0",
 				c.Name),
-			Remedy: "set merge: add for deltas, or merge: replace to overwrite on purpose " +
-				"(Column.Merge or Column.Overwrite in Go)",
+			Remedy: "set merge: add for deltas; for a running total, use follow: true or scan instead of take, " +
+				"because refilling a consumed key from its row loses counts; " +
+				"for any other value, set merge: replace (Column.Merge or Column.Overwrite in Go)",
 		})
 	}
 }
