@@ -26,6 +26,15 @@ func setOvertaking(routes route.Routes, mappings []Mapping) {
 			deletesFirst := slices.Contains(other.After, r) && other.TableUse.InsertsAny(r.TableUse.Deleted)
 			return other.TableUse.InsertsAny(r.TableUse.Needed) && !slices.Contains(r.After, other) && !deletesFirst
 		})
+		r.MayStrand = routes.Filter(func(other *route.Route) bool {
+			parksUpdates := !other.IsCustom() && !other.InsertsRows() && !other.DropsWithoutRow
+			formsCycle := slices.Contains(other.After, r) || other.Reader() == r.Reader()
+			if !parksUpdates || formsCycle || slices.Contains(r.After, other) {
+				return false
+			}
+			updated := other.Table.Use()
+			return updated.InsertsAny(r.TableUse.Deleted) // Use lists the table as inserted
+		})
 	}
 }
 
@@ -36,7 +45,7 @@ func (m *Mapping) describeOvertaking(r *route.Route) flushstate.Finding {
 	isWarning := slices.ContainsFunc(r.MayOvertake, createsRows)
 	names := strings.Join(r.MayOvertake.Names(), ", ")
 
-	after := strings.Join(slices.Concat(m.After, r.MayOvertake.Names()), ", ")
+	after := strings.Join(slices.Concat(m.After, r.MayOvertake.Names(), r.MayStrand.Names()), ", ")
 	remedy := "set after: [" + after + "], which causes frequent scans, and lets entries expire while they wait"
 	for _, other := range r.MayOvertake {
 		if other.Reader() == r.Reader() {

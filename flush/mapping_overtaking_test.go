@@ -76,3 +76,33 @@ func TestOvertakingWithinOneHashIsReported(t *testing.T) {
 
 	assert.Contains(t, strings.Join(flush.FindingsOf(mappings, 0), "\n"), "give items its own Redis key, and set after")
 }
+
+func TestAfterAdvisedForADeleteNamesTheUpdates(t *testing.T) {
+	tests := []struct {
+		name   string
+		adjust func(edits *flush.Mapping)
+		want   string
+	}{
+		{name: "updates would be parked", adjust: func(*flush.Mapping) {}, want: "[items, edits]"},
+		{name: "table has a schema", adjust: func(m *flush.Mapping) { m.Table = "shop.items" }, want: "[items, edits]"},
+		{name: "updates would be dropped", adjust: func(m *flush.Mapping) { m.NoRow = flush.NoRowDrop }, want: "[items]"},
+		{name: "another table", adjust: func(m *flush.Mapping) { m.Table = "users" }, want: "[items]"},
+		{name: "cycle", adjust: func(m *flush.Mapping) { m.After = []string{"deletes"} }, want: "[items]"},
+		{name: "indirect cycle", adjust: func(m *flush.Mapping) { m.After = []string{"audit"} }, want: "[items]"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			edits := flush.Mapping{
+				Name: "edits", Keys: "edit:{id}", Take: true, Table: "items", Write: flush.Update,
+				Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("body text"),
+			}
+			tt.adjust(&edits)
+			deletes := sqlQueue("deletes", "DELETE FROM items WHERE id = :id")
+			inserts := newItems()
+			inserts.Name = "items"
+			mappings := []flush.Mapping{deletes, inserts, edits, sqlQueue("audit", "SELECT :id", "deletes")}
+
+			assert.Contains(t, strings.Join(flush.FindingsOf(mappings, 0), "\n"), "set after: "+tt.want)
+		})
+	}
+}
