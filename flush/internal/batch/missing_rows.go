@@ -73,14 +73,17 @@ func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
 	return Parked
 }
 
+// NoRowAdvice ends the usual reason for parking an update that found no row.
+const NoRowAdvice = "check the mapping's table and key; if they are correct, insert the row and retry, " +
+	"set write: upsert to insert missing rows (even deleted ones) if nothing else inserts them, " +
+	"or set " + flushstate.DropSetting + " to discard such values"
+
 // NoRowReason returns the reason for parking an update that found no row.
 func (c *Change) NoRowReason() *rows.BadValue {
 	if c.Route.DropsWithoutRow && c.MissingRow == RowMayBeParked {
 		return ParkedParentReason("another mapping for the table " + c.Route.Table.Name)
 	}
-	format := "the table %s has no row with %s: check the mapping's table and key; if they are correct, " +
-		"insert the row and retry, set write: upsert to insert missing rows (even deleted ones), " +
-		"or set " + flushstate.DropSetting + " to discard such values"
+	format := "the table %s has no row with %s: " + NoRowAdvice
 	if c.Route.DropsWithoutRow {
 		format = "the table %s has no row with %s, and the mapping has never found one, " +
 			"so it drops nothing: correct its key and retry"

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -58,7 +59,35 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 	if err := p.planWalked(ctx); err != nil {
 		return p.plan, err
 	}
+	p.findInserters()
 	return p.plan, p.planSurplus(ctx)
+}
+
+// findInserters finds the updates without a row that a worker would hold back for another mapping's pending inserts.
+// They still count as parked or dropped, because the plan doesn't know which rows will arrive. But the usual advice is
+// replaced, because an upsert would take the place of those inserts.
+func (p *planner) findInserters() {
+	for _, r := range p.Job.Routes {
+		table := p.tables[r.Name]
+		if table.NoRow == 0 {
+			continue
+		}
+		table.Inserters = p.Job.Routes.Filter(func(other *route.Route) bool {
+			t := p.tables[other.Name]
+			hasUnplannedKeys := other.Scan > 0 && !IsWalked(other.Reader())
+			return (t.Insert+t.Run+t.Held > 0 || hasUnplannedKeys) && other.MayInsertInto(r.Table.Name)
+		}).Names()
+		if len(table.Inserters) == 0 {
+			continue
+		}
+
+		wait := "it waits for the mapping " + strings.Join(table.Inserters, " or ") + ", and is parked only if that doesn't insert the row"
+		for i := range p.plan.Parked {
+			if example := &p.plan.Parked[i]; example.Table == r.Name {
+				example.Reason = strings.Replace(example.Reason, batch.NoRowAdvice, wait, 1)
+			}
+		}
+	}
 }
 
 // newPlanner returns a planner whose Plan.Tables has an element for each of routes.

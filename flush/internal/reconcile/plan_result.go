@@ -46,6 +46,8 @@ type TablePlan struct {
 	HasMore   bool  // PlanOptions.Keys left some entries unexamined
 	Problem   error // why the mapping can't write
 
+	Inserters []string // the mappings that may be about to insert the rows that NoRow counts
+
 	SomeKeys   []string     // the first Redis keys that the keyspace walk has found
 	Cells      []CellCounts // for each column of a row; nil if no row was planned
 	StayLikeID int          // counted in Stay, but seem meant for the mapping; see rows.Mapper.IsNearMiss

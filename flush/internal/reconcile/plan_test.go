@@ -256,6 +256,35 @@ func TestPlanInsertsEachRowOnce(t *testing.T) {
 	assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 2, Update: 1, Take: 3})
 }
 
+func TestPlanSaysThatUpdatesWaitForPendingInserts(t *testing.T) {
+	t.Parallel()
+	id := flushtest.Columns("id int64")
+	inserts := flush.Mapping{
+		Name: "new", Keys: "new", Source: flush.Lists, Each: &flush.Each{Value: "{id}"}, Take: true, Table: "post", Columns: id,
+	}
+	edits := flush.Mapping{
+		Name: "edits", Keys: "likes:{id}", Source: flush.Strings, Take: true, Table: "post", Write: flush.Update,
+		Key: id, Columns: []flush.Column{{Name: "likes", Type: flush.Int64, Merge: flush.Add}},
+	}
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), inserts, edits)
+	env.Exec("CREATE TABLE post (id BIGINT PRIMARY KEY, likes BIGINT)")
+	env.Do("SET", "likes:5000001", 1)
+	counts := flush.TablePlan{Park: 1, NoRow: 1, Take: 1}
+
+	plan := assertPlan(env, flush.PlanOptions{}, flush.TablePlan{}, counts)
+	require.Len(t, plan.Parked, 1)
+	assert.Contains(t, plan.Parked[0].Reason, "write: upsert")
+
+	env.Do("RPUSH", "new", 5000001)
+
+	plan = assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 1, Take: 1}, counts)
+	require.Len(t, plan.Parked, 1)
+	assert.Contains(t, plan.Parked[0].Reason, "it waits for the mapping new")
+	assert.Contains(t, fmt.Sprint(plan.Findings), "they wait for the mapping new")
+	assert.NotContains(t, fmt.Sprint(plan.Parked, plan.Findings), "upsert")
+	assert.NotContains(t, fmt.Sprint(plan.Parked, plan.Findings), "no_row: drop")
+}
+
 func TestPlanReportsMissingPrivileges(t *testing.T) {
 	t.Parallel()
 	database := storetest.NewDatabase(t, "PostgreSQL")
