@@ -135,8 +135,8 @@ WHERE ` + mysqlIsTable
 		if strings.EqualFold(engine, "InnoDB") {
 			continue
 		}
-		problem := fmt.Errorf("table %q uses storage engine %q, but fenced writes require InnoDB transactions: "+
-			"ALTER TABLE %s ENGINE=InnoDB", info.table.Name, engine, info.quotedName)
+		problem := fmt.Errorf("table %q uses storage engine %q, but fenced writes require InnoDB transactions; "+
+			"this blocks writes while it copies the table: ALTER TABLE %s ENGINE=InnoDB", info.table.Name, engine, info.quotedName)
 		info.problems = append(info.problems, problem)
 	}
 	return nil
@@ -226,7 +226,8 @@ func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableN
 		}
 		if !strings.EqualFold(engine.String, "InnoDB") {
 			return fmt.Errorf("table %s %w, because its storage engine is %s and fenced writes require "+
-				"InnoDB transactions: ALTER TABLE %[1]s ENGINE=InnoDB", t.Name, errUnusable, engine.String)
+				"InnoDB transactions; this blocks writes while it copies the table: ALTER TABLE %[1]s ENGINE=InnoDB",
+				t.Name, errUnusable, engine.String)
 		}
 		return nil
 	}

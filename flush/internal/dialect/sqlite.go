@@ -32,6 +32,7 @@ var sqliteFacts = facts{
 	timeType:        "TEXT",
 	nowSQL:          "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')",
 	insertNewFormat: "INSERT %s ON CONFLICT (%s) DO NOTHING",
+	indexCost:       " (the build blocks writes)",
 	addKeyFormat:    "CREATE UNIQUE INDEX %[1]s_key ON %[1]s (%[2]s)",
 
 	hasOneWriter:      true,

@@ -54,7 +54,8 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 
 	// A mirror needs a unique index on exactly its key columns. Without one, offer only to update.
 	if key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns) {
-		question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
+		question += " To insert them, add a unique index on " + key.quoteNames() + " if its values must be unique anyway, " +
+			"and run init again. The build can block writes, so use CONCURRENTLY on PostgreSQL."
 		return choice[string]{options: []option[string]{updating}, question: question}
 	}
 
