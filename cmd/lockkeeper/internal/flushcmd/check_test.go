@@ -366,3 +366,14 @@ func TestCheckListsGrantsOnSchemasAndSequences(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckSaysThatFollowLiftsTheLimitOnDeletes(t *testing.T) {
+	t.Parallel()
+	file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', table: t, key: {id: int64}, columns: {n: text}, "+
+		"follow: true, missing: delete, scan: {every: 1h, deletes: 10%}}]\n")
+
+	result := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file)
+
+	result.Assert(t, cli.ExitOK, "the deletes limit doesn't apply", "")
+	assert.NotContains(t, result.Stdout, "at most")
+}

@@ -57,7 +57,7 @@ func findSharedFileLocks(s *config.Schedule) (findings []Finding) {
 
 	remedy := `define "semaphores: {NAME: 1}", and add "semaphore: NAME" to each job`
 	if s.Crontab != nil {
-		remedy = "replace each flock with lockkeeper run NAME --redis URL -- COMMAND"
+		remedy = "replace each flock with lockkeeper run NAME --redis URL -- COMMAND; for flock -n, add --wait 0, or the job waits instead of skipping"
 	}
 
 	for _, file := range exclusive {

@@ -37,6 +37,7 @@ func TestCheckNotesSharedFlockInCrontab(t *testing.T) {
 
 			assert.Equal(t, r.Code, cli.ExitOK, r.Stderr)
 			assert.Equal(t, strings.Count(r.Stdout, "note: flock locks"), tt.wantNotes, r.Stdout)
+			assert.Equal(t, strings.Count(r.Stdout, "--wait 0"), tt.wantNotes, r.Stdout)
 		})
 	}
 }
