@@ -83,7 +83,7 @@ func newRueidis(t *testing.T, option rueidis.ClientOption) lockkeeper.Conn {
 
 // timed turns the tests into a measurement, which needs an idle host.
 var timed = flag.Bool("timed", false,
-	"use the default TTL, and fail if a failover takes longer than docs/operations/redis-failover.md says")
+	"use the default TTL, and fail if a failover takes longer than 5 s")
 
 // ttl returns the TTL of all locks. Without -timed, they never expire during a test.
 func ttl() time.Duration {
@@ -357,10 +357,8 @@ func assertRecovery(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(
 func TestSentinelFailover(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	if *timed { // docs/operations/redis-failover.md assumes this setting
-		for _, sentinel := range s.Sentinels {
-			sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "500")
-		}
+	if *timed { // docs/reference/benchmarks.md assumes this setting
+		s.Set("down-after-milliseconds", "500")
 	}
 	// All clients listen to the first Sentinel: rueidis to the first one that it is given, and go-redis to the only
 	// one. It learns the addresses of the others.

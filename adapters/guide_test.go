@@ -149,9 +149,7 @@ func TestGuideWrapperReportsALockThatIsNotHeld(t *testing.T) {
 func TestGuideSentinelClientReplicatesItsLock(t *testing.T) {
 	t.Parallel()
 	group := redistest.StartSentinel(t)
-	for _, sentinel := range group.Sentinels { // a busy host must not cause a failover
-		sentinel.Do(t, "SENTINEL", "SET", group.Name, "down-after-milliseconds", "3600000")
-	}
+	group.Set("down-after-milliseconds", "3600000") // a busy host must not cause a failover
 	group.WaitForStable()
 	name, addrs := group.Name, group.Addrs()
 

@@ -122,9 +122,7 @@ func redigoTo(t *testing.T, lookUp func(context.Context) (string, error)) lockke
 func TestBatchedGrantsSurviveAPlannedFailover(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	for _, sentinel := range s.Sentinels { // no unplanned failover on a busy host
-		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "3600000", "failover-timeout", "30000")
-	}
+	s.Set("down-after-milliseconds", "3600000", "failover-timeout", "30000") // no unplanned failover on a busy host
 	s.WaitForStable()
 	old := s.Primary()
 	addrs := s.Addrs()

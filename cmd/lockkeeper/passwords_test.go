@@ -58,9 +58,7 @@ func TestWorkerReconnectsAfterRedisPasswordRotation(t *testing.T) {
 	t.Run("Sentinel", func(t *testing.T) {
 		t.Parallel()
 		s := redistest.StartSentinel(t, redistest.Args("--requirepass", "secret"))
-		for _, sentinel := range s.Sentinels {
-			sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "60000")
-		}
+		s.Set("down-after-milliseconds", "60000")
 		address := "redis-sentinel://app@" + s.Addrs()[0] + "/" + s.Name + "?client_name=worker"
 		testPasswordRotation(t, address, []*redistest.Server{s.Primary()}, s.Sentinels)
 	})

@@ -60,9 +60,7 @@ func TestTopologies(t *testing.T) {
 				s.Sentinels[0].Do(t, "SENTINEL", "FAILOVER", s.Name)
 			},
 			stabilize: func() {
-				for _, sentinel := range s.Sentinels {
-					sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "60000")
-				}
+				s.Set("down-after-milliseconds", "60000")
 			},
 		}
 		d.stabilize()

@@ -102,9 +102,7 @@ func (t topology) start(tb *rig.StandaloneTB) ([]*redistest.Server, []string) {
 	}
 
 	group := redistest.StartSentinel(tb)
-	for _, sentinel := range group.Sentinels {
-		sentinel.Do(tb, "SENTINEL", "SET", group.Name, "down-after-milliseconds", failureTimeout)
-	}
+	group.Set("down-after-milliseconds", failureTimeout)
 
 	return []*redistest.Server{group.Primary()}, group.Addrs()
 }

@@ -92,9 +92,7 @@ func (s *servers) startSentinel() {
 	group := redistest.StartSentinel(&s.tb)
 	// With half a second, the Sentinels can give up a new primary at once, and then promote a replica of the one
 	// before. Then Redis really goes back in time, and the job holds.
-	for _, server := range group.Sentinels {
-		server.Do(&s.tb, "SENTINEL", "SET", group.Name, "down-after-milliseconds", "2000", "failover-timeout", "5000")
-	}
+	group.Set("down-after-milliseconds", "2000", "failover-timeout", "5000")
 
 	s.access.Sentinels = group.Addrs()
 	for _, server := range group.Servers {

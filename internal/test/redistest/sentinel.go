@@ -149,6 +149,14 @@ func (s *Sentinel) shortenTimers() {
 	}
 }
 
+// Set runs SENTINEL SET on every Sentinel. Option names and values alternate.
+func (s *Sentinel) Set(options ...string) {
+	s.tb.Helper()
+	for _, sentinel := range s.Sentinels {
+		sentinel.Do(s.tb, append([]string{"SENTINEL", "SET", s.Name}, options...)...)
+	}
+}
+
 // Addrs returns the addresses of the Sentinels, for clients.
 func (s *Sentinel) Addrs() []string { return addrs(s.Sentinels) }
 

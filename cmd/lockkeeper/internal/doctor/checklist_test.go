@@ -46,9 +46,7 @@ func TestCarelessDeploymentGetsEveryChecklistFinding(t *testing.T) {
 	testcost.Long(t, "a deployment with Sentinel")
 	t.Parallel()
 	sentinels := redistest.StartSentinel(t, redistest.Args("--requirepass", "secret"))
-	for _, sentinel := range sentinels.Sentinels {
-		sentinel.Do(t, "SENTINEL", "SET", sentinels.Name, "down-after-milliseconds", "30000") // Redis's default
-	}
+	sentinels.Set("down-after-milliseconds", "30000") // Redis's default
 	primary := sentinels.Primary()
 	primary.Do(t, "CONFIG", "SET", "save", "3600 1")
 	primary.Do(t, "CONFIG", "SET", "maxmemory", "100mb")

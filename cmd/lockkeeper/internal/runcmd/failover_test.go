@@ -47,9 +47,7 @@ func TestQuietStillWarnsOfMissingPermission(t *testing.T) {
 func TestRunWaitsForUnresponsiveReplica(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)
-	for _, sentinel := range s.Sentinels { // the default, with which Sentinel gives up on a replica after 5 s
-		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "30000")
-	}
+	s.Set("down-after-milliseconds", "30000") // the default, with which Sentinel gives up on a replica after 5 s
 	env := []string{"LOCKKEEPER_REDIS=redis-sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name}
 	clitest.RunWithEnv(t, env, "run", "--min-hold", "1h", "held", "--", "true").Assert(t, cli.ExitOK, "", "")
 
