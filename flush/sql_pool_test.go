@@ -197,7 +197,7 @@ func TestActiveWorkerLogsServerWarnings(t *testing.T) {
 	env.Do("CONFIG", "SET", "maxmemory", "1gb")
 	env.SetMarked("player:1", "name", "Ann")
 
-	env.StartWorker("a", env.Sink, nil).WaitForLog("set maxmemory-policy noeviction")
+	env.StartWorker("a", env.Sink, nil).WaitForLog("use a separate server with maxmemory-policy noeviction")
 
 	env.WaitForRows("SELECT name FROM player", "Ann")
 }

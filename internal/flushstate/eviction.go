@@ -6,7 +6,8 @@ import (
 )
 
 // EvictionWarning is the warning about a server that may evict keys with a TTL.
-const EvictionWarning = "Redis may evict keys that have a TTL, including held locks; set maxmemory-policy noeviction"
+const EvictionWarning = "Redis may evict keys that have a TTL, including held locks; " +
+	"use a separate server with maxmemory-policy noeviction"
 
 // An EvictionScope says which keys a policy evicts when the memory is full.
 type EvictionScope int

@@ -57,7 +57,7 @@ func TestTakeWarnsOfEvictionThatItCannotRuleOut(t *testing.T) {
 			worker := env.StartWorker("a", env.Sink, nil)
 
 			env.WaitForRows(flushtest.SelectLines, "a")
-			worker.WaitForLog("disable eviction\" worker=a job=players policy=" + policy)
+			worker.WaitForLog("without eviction\" worker=a job=players policy=" + policy)
 		})
 	}
 }

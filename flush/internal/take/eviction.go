@@ -41,7 +41,7 @@ func checkEviction(ctx context.Context, j *job.Job, slot int) (fault, err error)
 	}
 	if eviction.LosesAnyKey() {
 		fault = fmt.Errorf("with maxmemory-policy %s, Redis could evict consumed entries before they are written: "+
-			"set it to noeviction or a volatile policy", eviction.Policy)
+			"use a separate server with noeviction or a volatile policy", eviction.Policy)
 		return fault, nil
 	}
 
@@ -52,7 +52,7 @@ func checkEviction(ctx context.Context, j *job.Job, slot int) (fault, err error)
 	}
 	isUnknownPolicy := eviction.Scope == flushstate.EvictsUnknown && eviction.Policy != ""
 	if isUnknownPolicy || eviction.LosesAnyKey() {
-		j.WarnOnce("", "Redis may evict consumed entries before they are written; disable eviction",
+		j.WarnOnce("", "Redis may evict consumed entries before they are written; use a separate server without eviction",
 			"policy", eviction.Policy)
 	}
 	return nil, nil

@@ -419,7 +419,8 @@ func explainLacking(p Primary, addr string) error {
 	}
 
 	return fmt.Errorf("%w: the replica %s does not have it, and is disconnected from the primary; "+
-		"if this persists, repair the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
+		"if this persists, repair the link; replica-priority 0 unblocks the locks, "+
+		"but rules out a failover to that replica until you undo it", ErrNotReplicated, addr)
 }
 
 // explainReplaced returns errReplaced, adding the address of the replica being promoted if it is known.
