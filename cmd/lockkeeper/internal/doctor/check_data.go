@@ -6,18 +6,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// Advice that the take check shares with the eviction check.
+// Advice that the take check shares with the eviction and persistence checks.
 const (
-	turnEvictionOff   = "make sure eviction is disabled in the server or service settings"
-	noEvictionCommand = "CONFIG SET maxmemory-policy noeviction"
+	avoidEviction = "use a separate server with the noeviction policy. Don't disable eviction on a cache: " +
+		"once it is full, it would reject the writes of every application"
+	lookUpEviction = "look up the policy in the server or service settings. If it evicts keys, " + avoidEviction
+
+	enableAOF = "an append-only file costs disk space and I/O, and creating it forks the server. " +
+		"Editing only the config file makes Redis restart empty, so enable it on the running server first, " +
+		"and edit the file once INFO persistence shows that the rewrite has succeeded"
+	acceptEverysec = "this is acceptable for most workloads; " +
+		"appendfsync always prevents it, but makes the writes of every application wait for the disk"
 )
 
 // checkEviction reports an eviction policy under which Redis can delete locks or pending changes.
 func checkEviction(f *Facts) []Finding {
 	const (
-		lockRisk     = "if a lock is evicted, a second process can acquire it while the first is still working"
-		flushRisk    = "an evicted change never reaches the database"
-		moveTheCache = "disable eviction; a cache that relies on it needs its own server"
+		lockRisk  = "if a lock is evicted, a second process can acquire it while the first is still working"
+		flushRisk = "an evicted change never reaches the database"
 	)
 	if f.Info == nil {
 		return nil
@@ -33,7 +39,7 @@ func checkEviction(f *Facts) []Finding {
 			Level: Note,
 			What:  "the server does not report its eviction policy",
 			Why:   lockRisk,
-			Fix:   turnEvictionOff,
+			Fix:   lookUpEviction,
 		}}
 	case eviction.Scope == flushstate.EvictsUnknown && evicted > 0:
 		return []Finding{{
@@ -41,7 +47,7 @@ func checkEviction(f *Facts) []Finding {
 			What: fmt.Sprintf("the server has evicted %s under an unrecognized eviction policy (%s)",
 				plural(evicted, "key", "keys"), eviction.Policy),
 			Why: f.consequences(lockRisk, flushRisk),
-			Fix: turnEvictionOff,
+			Fix: lookUpEviction,
 		}}
 	case eviction.Scope == flushstate.EvictsUnknown:
 		return []Finding{{
@@ -49,32 +55,30 @@ func checkEviction(f *Facts) []Finding {
 			Code:  codeUnknownEviction,
 			What:  "the server may evict any key: it uses an unrecognized eviction policy (" + eviction.Policy + ")",
 			Why:   f.consequences(lockRisk, flushRisk),
-			Fix:   turnEvictionOff,
+			Fix:   lookUpEviction,
 		}}
 	case !eviction.Limited:
 		return []Finding{{
-			Level:    Note,
-			What:     "locks could be evicted if maxmemory were set (maxmemory-policy " + eviction.Policy + ")",
-			Why:      lockRisk,
-			Commands: []string{noEvictionCommand},
+			Level: Note,
+			What:  "locks could be evicted if maxmemory were set (maxmemory-policy " + eviction.Policy + ")",
+			Why:   lockRisk,
+			Fix:   "if this server needs a memory limit, " + avoidEviction,
 		}}
 	case eviction.Scope == flushstate.EvictsAnyKey:
 		return []Finding{{
-			Level:    Serious,
-			What:     "Redis can evict any key when it runs out of memory (maxmemory-policy " + eviction.Policy + ")",
-			Why:      f.consequences(lockRisk, flushRisk),
-			Fix:      moveTheCache,
-			Commands: []string{noEvictionCommand},
+			Level: Serious,
+			What:  "Redis can evict any key when it runs out of memory (maxmemory-policy " + eviction.Policy + ")",
+			Why:   f.consequences(lockRisk, flushRisk),
+			Fix:   avoidEviction,
 		}}
 	}
 
 	finding := Finding{
-		Level:    Warning,
-		Code:     codeEviction,
-		What:     "Redis evicts keys with a TTL when it runs out of memory (maxmemory-policy " + eviction.Policy + ")",
-		Why:      "every lock has a TTL, and " + lockRisk,
-		Fix:      moveTheCache,
-		Commands: []string{noEvictionCommand},
+		Level: Warning,
+		Code:  codeEviction,
+		What:  "Redis evicts keys with a TTL when it runs out of memory (maxmemory-policy " + eviction.Policy + ")",
+		Why:   "every lock has a TTL, and " + lockRisk,
+		Fix:   avoidEviction,
 	}
 	if evicted > 0 {
 		finding.Level = Serious
@@ -110,8 +114,7 @@ func checkMemory(f *Facts) []Finding {
 		Why: f.consequences(
 			"at the limit, Redis rejects new locks (OOM) but keeps those already held",
 			"keys can't be marked as dirty either"),
-		Fix:      "free memory, or raise the limit",
-		Commands: []string{fmt.Sprintf("CONFIG SET maxmemory %d", limit*2)},
+		Fix: "free memory; if the host or container has memory to spare, you can raise maxmemory instead",
 	}
 	if used >= limit {
 		finding.Level = Serious
@@ -133,9 +136,9 @@ func (f *Facts) checkHostMemory(used int64) []Finding {
 		Code:  codeHostMemory,
 		What: fmt.Sprintf("Redis is using %s of the %s of memory on its host, and maxmemory is not set",
 			formatBytes(used), formatBytes(total)),
-		Why:      "if the host runs out of memory, the operating system kills Redis and all locks are lost",
-		Fix:      "free memory, or set a limit",
-		Commands: []string{fmt.Sprintf("CONFIG SET maxmemory %d", total/10*9)},
+		Why: "if the host runs out of memory, the operating system kills Redis and all locks are lost",
+		Fix: "free memory, or add more to the host. At maxmemory, Redis rejects writes or evicts keys, " +
+			"so set that limit only well above the usage",
 	}}
 }
 
@@ -175,7 +178,7 @@ func checkWrites(f *Facts) []Finding {
 		Level:    Serious,
 		What:     "the last snapshot failed, and Redis is rejecting all writes (MISCONF)",
 		Why:      locksFail,
-		Fix:      checkTheLog,
+		Fix:      checkTheLog + ". Once that is fixed, a successful snapshot ends the error",
 		Commands: []string{"BGSAVE"},
 	}}
 }
@@ -202,6 +205,7 @@ func checkPersistence(f *Facts) []Finding {
 			Code:     codeNoPersistence,
 			What:     "persistence is disabled, so a Redis restart loses everything",
 			Why:      risk,
+			Fix:      enableAOF,
 			Commands: []string{"CONFIG SET appendonly yes"},
 		}
 		if f.Flush {
@@ -216,6 +220,7 @@ func checkPersistence(f *Facts) []Finding {
 		Code:     codePersistence,
 		What:     "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old",
 		Why:      risk,
+		Fix:      enableAOF,
 		Commands: []string{"CONFIG SET appendonly yes"},
 	}}
 }
@@ -233,6 +238,7 @@ func checkAppendFsync(appendfsync, risk string) []Finding {
 			Code:     codeAppendFsync,
 			What:     "a host crash can lose up to 30 seconds of writes (appendfsync no)",
 			Why:      risk,
+			Fix:      "syncing once a second can delay writes on a slow disk, but limits the loss to about 2 seconds",
 			Commands: []string{"CONFIG SET appendfsync everysec"},
 		}}
 	}
@@ -241,8 +247,6 @@ func checkAppendFsync(appendfsync, risk string) []Finding {
 		Level: Note,
 		What:  "a host crash can lose the last second or two of writes (appendfsync everysec)",
 		Why:   risk,
-		Fix: "this is acceptable for most workloads; " +
-			"appendfsync always prevents it, but makes every write wait for the disk",
-		Commands: []string{"CONFIG SET appendfsync always"},
+		Fix:   acceptEverysec,
 	}}
 }

@@ -110,11 +110,7 @@ func (f *Facts) missingFailoverFlags() []Finding {
 		return nil
 	}
 
-	longest := f.TTL
-	if !f.TTLGiven {
-		longest = max(longest, cli.DefaultRunTTL)
-	}
-
+	longest := f.longestTTL()
 	needed := longest + f.splitBrainWindow()
 	if configured >= needed && f.Trials.Pause.succeeded() {
 		return pass("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, configured, longest)
@@ -126,6 +122,15 @@ func (f *Facts) missingFailoverFlags() []Finding {
 		Why:   "a second process can then acquire a lock while the first is still working",
 		Fix:   f.adviseFlags(longest, needed),
 	}}
+}
+
+// longestTTL returns the TTL that a failover pause must cover. Without --ttl, that includes lockkeeper run's default.
+func (f *Facts) longestTTL() time.Duration {
+	if f.TTLGiven {
+		return f.TTL
+	}
+
+	return max(f.TTL, cli.DefaultRunTTL)
 }
 
 // checkConfiguredPause reports a configured failover pause that doesn't work.

@@ -57,6 +57,8 @@ func tryFollow(ctx context.Context, conn lockkeeper.Conn, cfg flush.Config, pref
 // checkFollow reports how a worker would capture changes. No finding is serious, because workers fall back to scanning.
 func checkFollow(f *Facts) []Finding {
 	const why = "the worker can only find changes by scanning, which is slower and adds load on Redis"
+	const keepClasses = ". Keep the setting's current letters, which your application may rely on; " +
+		"its subscribers can then receive more events"
 	w := &f.Follow
 	switch {
 	case w.Sources == nil:
@@ -67,7 +69,7 @@ func checkFollow(f *Facts) []Finding {
 			Code:     codeFieldExpiry,
 			What:     "change capture would use " + w.State.Method + ", which are not reporting expired hash fields",
 			Why:      "when a field expires, its column keeps the old value until the next scan",
-			Fix:      "add x to notify-keyspace-events",
+			Fix:      "add x to notify-keyspace-events" + keepClasses,
 			Commands: f.enableNotifications(),
 		}}
 	case w.Err == nil:
@@ -103,7 +105,7 @@ func checkFollow(f *Facts) []Finding {
 			Code:     codeFollow,
 			What:     what,
 			Why:      why,
-			Fix:      "enable keyspace notifications, if the server supports them",
+			Fix:      "enable keyspace notifications, if the server supports them" + keepClasses,
 			Commands: f.enableNotifications(),
 		}}
 	}

@@ -57,14 +57,14 @@ func (k *Keys) locksWithoutTTL() []Finding {
 		return nil
 	}
 
-	key := strconv.Quote(k.NoTTL.Names[0])
 	return []Finding{{
-		Level:    Warning,
-		Code:     codeLockTTL,
-		What:     plural(int64(k.NoTTL.N), "lock has", "locks have") + " no TTL: " + k.NoTTL.String(),
-		Why:      "a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks",
-		Fix:      "look up the holder, and delete the key only if no process is using the lock",
-		Commands: []string{"GET " + key, "DEL " + key},
+		Level: Warning,
+		Code:  codeLockTTL,
+		What:  plural(int64(k.NoTTL.N), "lock has", "locks have") + " no TTL: " + k.NoTTL.String(),
+		Why:   "a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks",
+		Fix: "these may be your application's keys; if so, use a --prefix that no other program uses. " +
+			"Delete a key only if it is a lock that no process is using",
+		Commands: []string{"GET " + strconv.Quote(k.NoTTL.Names[0])},
 	}}
 }
 

@@ -25,11 +25,10 @@ func checkPermissions(f *Facts) []Finding {
 		}}
 	case f.Config != nil && !f.Network.Local:
 		return []Finding{{
-			Level:    Note,
-			What:     fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
-			Why:      "an attacker who compromises a program that connects as this user gains the same permissions",
-			Fix:      "create a dedicated user for Lockkeeper",
-			Commands: []string{f.aclRule()},
+			Level: Note,
+			What:  fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
+			Why:   "an attacker who compromises a program that connects as this user gains the same permissions",
+			Fix:   "create a dedicated user for Lockkeeper; see docs/operations/redis-acl.md",
 		}}
 	}
 
@@ -104,12 +103,6 @@ func (f *Facts) missingPermissions() []Finding {
 		})
 	}
 
-	if len(findings) > 0 {
-		findings[0].Fix = "grant the missing permissions (first command), " +
-			"or set up the user with only those that Lockkeeper needs (second command)"
-		findings[0].Commands = append(findings[0].Commands, f.aclRule())
-	}
-
 	return findings
 }
 
@@ -140,8 +133,8 @@ func (f *Facts) missingCommands() []Finding {
 	}
 
 	if len(findings) > 0 {
-		findings[0].Fix = "if you manage the server, remove the matching rename-command lines " +
-			"from redis.conf and restart Redis; use ACLs to restrict commands instead"
+		findings[0].Fix = "a restart interrupts every application and loses unsaved data, so plan for that. " +
+			"Then, if you manage the server, replace the matching rename-command lines in redis.conf with ACLs"
 		if findings[0].Level == Serious {
 			findings[0].Fix += ". Lockkeeper can't use a service that does not offer these commands"
 		}

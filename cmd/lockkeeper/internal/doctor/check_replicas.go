@@ -80,37 +80,46 @@ func (f *Facts) checkMinReplicas() []Finding {
 		return nil
 	}
 
-	if good := f.countGoodReplicas(); good < required {
+	good := f.countGoodReplicas()
+	if good < required {
 		return []Finding{{
 			Level: Serious,
 			What: fmt.Sprintf("Redis is rejecting all writes: it requires %s but has %d (NOREPLICAS)",
 				plural(required, "replica", "replicas"), good),
-			Why:      "locks can't be acquired or renewed",
-			Fix:      "bring the replicas back online; if you removed them on purpose, lower the setting",
-			Commands: []string{fmt.Sprintf("CONFIG SET min-replicas-to-write %d", good)},
+			Why: "locks can't be acquired or renewed",
+			Fix: "bring the replicas back online. If this primary is only cut off from them, a failover discards " +
+				"whatever it accepts, so lower min-replicas-to-write only if they are stopped or removed",
 		}}
 	}
 
-	if required != 0 || len(f.Replicas) == 0 {
+	stopsWhenIsolated := f.Info["cluster_enabled"] == "1" // after cluster-node-timeout
+	if required != 0 || len(f.Replicas) == 0 || stopsWhenIsolated {
 		return nil
 	}
 
-	fix := "apply these settings on every server, because any of them can become the primary"
-	if len(f.Replicas) == 1 {
-		fix = "add a second replica first. With only one, this setting blocks all writes while the replica restarts " +
-			"and for about 11 s after each planned Sentinel failover, long enough to lose leases with a 10 s TTL. " +
-			"Then " + fix
-	}
-
-	return []Finding{{
+	finding := Finding{
 		Level: Warning,
 		Code:  codeMinReplicas,
 		What:  "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
 		Why: "once a replica is promoted, " +
 			"both servers can grant the same lock for as long as the old primary has clients",
-		Fix:      fix,
-		Commands: []string{"CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-max-lag 10"},
-	}}
+	}
+	if good < 2 {
+		finding.Fix = checkTheFence + " and accept this warning, or add a second replica first. " +
+			"With only one in sync, the setting blocks the writes of every application while either server is down, " +
+			"even after a failover"
+		return []Finding{finding}
+	}
+
+	commands := []string{"CONFIG SET min-replicas-to-write 1"}
+	if lag, _ := f.setting("min-replicas-max-lag"); lag == 0 { // 0 disables both; a failover pause may rely on any other
+		commands = append(commands, fmt.Sprint("CONFIG SET min-replicas-max-lag ", maxReplicaLag))
+	}
+
+	finding.Fix = "with this setting, a primary rejects the writes of every application while it has no replica. " +
+		"If that is acceptable, apply it on every server, because any of them can become the primary"
+	finding.Commands = commands
+	return []Finding{finding}
 }
 
 // countGoodReplicas returns the number that Redis compares with min-replicas-to-write, or an estimate if INFO omits it.

@@ -8,6 +8,8 @@ import (
 func checkPassword(f *Facts) []Finding {
 	const risk = "anyone who can connect can acquire, break and delete locks, read all data, " +
 		"and often take over the host"
+	const setPassword = "a password (requirepass) locks out every client, replica (masterauth) and Sentinel (auth-pass) " +
+		"that lacks it, so set one on all servers and in all of those together"
 	switch {
 	case f.HasPasswordInFlag:
 		return []Finding{{
@@ -20,12 +22,11 @@ func checkPassword(f *Facts) []Finding {
 		return pass("Redis requires a password")
 	case !f.Network.Local:
 		finding := Finding{
-			Level:    Warning,
-			Code:     codePassword,
-			What:     "Redis accepts connections from other hosts without a password",
-			Why:      risk,
-			Fix:      "set a password on the server and in all clients",
-			Commands: []string{"CONFIG SET requirepass PASSWORD"},
+			Level: Warning,
+			Code:  codePassword,
+			What:  "Redis accepts connections from other hosts without a password",
+			Why:   risk,
+			Fix:   setPassword,
 		}
 		if f.Network.Public {
 			finding.Level = Serious
@@ -36,12 +37,12 @@ func checkPassword(f *Facts) []Finding {
 		return nil
 	case f.Config["protected-mode"] == "no" && !bindsOnlyToLoopback(f.Config["bind"]):
 		return []Finding{{
-			Level:    Warning,
-			Code:     codePassword,
-			What:     "Redis has no password and allows connections from other hosts (protected-mode no)",
-			Why:      risk,
-			Fix:      "restrict Redis to local connections, or set a password",
-			Commands: []string{"CONFIG SET protected-mode yes"},
+			Level: Warning,
+			Code:  codePassword,
+			What:  "Redis has no password and allows connections from other hosts (protected-mode no)",
+			Why:   risk,
+			Fix: setPassword +
+				". If nothing connects from another host or container, you can enable protected-mode instead",
 		}}
 	}
 

@@ -42,13 +42,13 @@ func primaryOf(views []SentinelView) string {
 func checkSentinels(f *Facts) []Finding {
 	var findings []Finding
 	var responding []SentinelView
-	var downAfter time.Duration // of the slowest Sentinel
-	monitors := 1               // the number of Sentinels that monitor the primary
+	var timeouts []time.Duration
+	monitors := 1 // the number of Sentinels that monitor the primary
 	for _, v := range f.Sentinels {
 		findings = append(findings, f.checkSentinelView(v)...)
 		if v.Err == nil {
 			responding = append(responding, v)
-			downAfter = max(downAfter, v.DownAfter)
+			timeouts = append(timeouts, v.DownAfter)
 			monitors = max(monitors, v.Others+1)
 		}
 	}
@@ -60,9 +60,10 @@ func checkSentinels(f *Facts) []Finding {
 		findings = append(findings, withoutReplica("the primary")...)
 	}
 
-	if len(responding) > 0 && f.isFailoverSlow(sentinelDetectionFactor, downAfter) {
-		command := "SENTINEL SET " + f.Primary + " down-after-milliseconds"
-		findings = append(findings, f.slowFailover(sentinelDetectionFactor, downAfter, command)...)
+	if len(responding) > 0 {
+		findings = append(findings, checkPriorities(responding[0].Watched.Replicas)...)
+		findings = append(findings, f.checkSlowFailover(sentinelDetector, slices.Max(timeouts))...)
+		findings = append(findings, f.checkHastyFailover(sentinelDetector, slices.Min(timeouts))...)
 	}
 
 	if len(findings) == 0 {
@@ -144,6 +145,21 @@ func (f *Facts) checkQuorum(responding []SentinelView, monitors int) []Finding {
 	}}
 }
 
+// checkPriorities reports that the Sentinels may promote none of the replicas.
+func checkPriorities(replicas []replication.Watched) []Finding {
+	mayBePromoted := func(replica replication.Watched) bool { return replica["slave-priority"] != "0" }
+	if len(replicas) == 0 || slices.ContainsFunc(replicas, mayBePromoted) {
+		return nil
+	}
+
+	return []Finding{{
+		Level: Note,
+		What:  "failover is not possible, because every replica has replica-priority 0",
+		Why:   "if the primary fails, locks can't be acquired or renewed until it recovers",
+		Fix:   "unless that is intended, restore the priority of a replica that is in sync",
+	}}
+}
+
 // findDisconnectedReplicas reports replicas that an acquisition would still wait for after all connected ones
 // acknowledge it.
 func (f *Facts) findDisconnectedReplicas() (findings []Finding) {
@@ -169,7 +185,9 @@ func (f *Facts) findDisconnectedReplicas() (findings []Finding) {
 			What: "the replica at " + addr + " is disconnected from the primary, " +
 				"but the Sentinels could still promote it",
 			Why: "lock acquisitions and renewals wait for this replica, so all work that needs a lock stops",
-			Fix: "restore replication (the replica's log shows the cause), or set replica-priority 0 on the replica",
+			Fix: "restore replication (the replica's log shows the cause). " +
+				"The Sentinels never promote a replica with replica-priority 0, " +
+				"so if you set that to unblock the locks, undo it after the repair",
 		})
 	}
 

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
@@ -75,7 +76,8 @@ func checkRole(f *Facts) []Finding {
 			Level: Serious,
 			What:  "this server is one of two active primaries (active-replica)",
 			Why:   "each server grants locks independently, so two processes can hold the same lock",
-			Fix:   "set active-replica no on both servers, and make one a replica of the other",
+			Fix: "use a server without active replication. Making one of these a plain replica (active-replica no) " +
+				"discards the writes that only it has, and it then rejects those of every application",
 		}}
 	}
 
@@ -103,8 +105,12 @@ func checkCluster(f *Facts) []Finding {
 		return f.clusterNodeWithPlainURL()
 	}
 
+	var timing []Finding
+	if timeout, isKnown := f.clusterNodeTimeout(); isKnown {
+		timing = slices.Concat(f.checkSlowFailover(clusterDetector, timeout), f.checkHastyFailover(clusterDetector, timeout))
+	}
+
 	outage := f.describeSlotOutage()
-	timeout, knowsTimeout := f.clusterNodeTimeout()
 	switch {
 	case outage != "":
 		return []Finding{{
@@ -116,8 +122,8 @@ func checkCluster(f *Facts) []Finding {
 		}}
 	case f.hasNoReplica():
 		return withoutReplica("a cluster primary")
-	case knowsTimeout && f.isFailoverSlow(clusterDetectionFactor, timeout):
-		return f.slowFailover(clusterDetectionFactor, timeout, "CONFIG SET cluster-node-timeout")
+	case len(timing) > 0:
+		return timing
 	case f.Cluster["cluster_slots_ok"] == "":
 		return nil
 	}
@@ -182,8 +188,8 @@ func checkSettings(f *Facts) []Finding {
 			Level:    Note,
 			What:     "INFO was denied, so most checks were skipped",
 			Why:      whyDenied,
-			Fix:      "use a Redis user with these permissions",
-			Commands: []string{acl.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"})},
+			Fix:      "use a Redis user with this permission",
+			Commands: []string{acl.Grant(f.User, []string{"+info"})},
 		}}
 	}
 
@@ -193,9 +199,9 @@ func checkSettings(f *Facts) []Finding {
 			Level: Note,
 			What: "CONFIG was denied, " +
 				"so the settings for persistence, required replicas, timeouts and buffers were not checked",
-			Why:      whyDenied,
-			Fix:      "use a Redis user with these permissions, or check the settings of your managed service",
-			Commands: []string{acl.Grant(f.User, []string{"+config|get", "+slowlog|get"})},
+			Why: whyDenied,
+			Fix: "run doctor once as an administrator, or check the settings of your managed service. " +
+				"Don't grant CONFIG GET to this user, because it reveals the server's passwords",
 		})
 	}
 

@@ -59,7 +59,7 @@ func (f *Facts) takeEviction() []Finding {
 			Level: Note,
 			What:  "the server does not report whether it can evict staged entries before they are written",
 			Why:   "an evicted entry never reaches the database",
-			Fix:   turnEvictionOff,
+			Fix:   lookUpEviction,
 		}}
 	case e.Scope == flushstate.EvictsUnknown:
 		return []Finding{{
@@ -68,22 +68,21 @@ func (f *Facts) takeEviction() []Finding {
 			What: "the server may evict staged entries before they are written: " +
 				"it uses an unrecognized eviction policy (" + e.Policy + ")",
 			Why: "an evicted entry never reaches the database; flush run logs a warning and continues",
-			Fix: turnEvictionOff,
+			Fix: lookUpEviction,
 		}}
 	case e.LosesAnyKey():
 		return []Finding{{
-			Level:    Serious,
-			What:     "Redis could evict staged entries before they are written (maxmemory-policy " + e.Policy + ")",
-			Why:      "flush run refuses to use this server, even with --allow-eviction",
-			Commands: []string{noEvictionCommand},
+			Level: Serious,
+			What:  "Redis could evict staged entries before they are written (maxmemory-policy " + e.Policy + ")",
+			Why:   "flush run refuses to use this server, even with --allow-eviction",
+			Fix:   avoidEviction,
 		}}
 	case e.Limited && e.Scope == flushstate.EvictsKeysWithTTL:
 		return []Finding{{
-			Level:    Note,
-			What:     "Redis can evict counters and queues that have a TTL (maxmemory-policy " + e.Policy + ")",
-			Why:      "entries that are evicted before they are consumed never reach the database",
-			Fix:      "don't set a TTL on these keys, or disable eviction",
-			Commands: []string{noEvictionCommand},
+			Level: Note,
+			What:  "Redis can evict counters and queues that have a TTL (maxmemory-policy " + e.Policy + ")",
+			Why:   "entries that are evicted before they are consumed never reach the database",
+			Fix:   "don't set a TTL on these keys, or " + avoidEviction,
 		}}
 	}
 
@@ -103,10 +102,10 @@ func (f *Facts) takePersistence() []Finding {
 		}}
 	case f.Info["aof_enabled"] == "1" && sync != "always":
 		return []Finding{{
-			Level:    Note,
-			What:     "a host crash can restore entries that were just written to the database",
-			Why:      halts,
-			Commands: []string{"CONFIG SET appendfsync always"},
+			Level: Note,
+			What:  "a host crash can restore entries that were just written to the database",
+			Why:   halts,
+			Fix:   acceptEverysec,
 		}}
 	case f.Info["aof_enabled"] != "0":
 		return nil
@@ -116,6 +115,7 @@ func (f *Facts) takePersistence() []Finding {
 			Code:     codeNoPersistence,
 			What:     "a Redis restart loses entries that have not been written to the database yet",
 			Why:      "flush load can't recover them",
+			Fix:      enableAOF,
 			Commands: []string{"CONFIG SET appendonly yes"},
 		}}
 	}
@@ -125,6 +125,7 @@ func (f *Facts) takePersistence() []Finding {
 		Code:     codePersistence,
 		What:     "after a crash, the last snapshot restores entries that were already written to the database",
 		Why:      halts,
+		Fix:      enableAOF,
 		Commands: []string{"CONFIG SET appendonly yes"},
 	}}
 }

@@ -106,12 +106,11 @@ func checkLatency(f *Facts) []Finding {
 	}
 
 	finding := Finding{
-		Level:    Warning,
-		Code:     codeLatency,
-		What:     what,
-		Why:      "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals",
-		Fix:      "increase the lock TTL, or investigate why Redis is slow",
-		Commands: []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"},
+		Level: Warning,
+		Code:  codeLatency,
+		What:  what,
+		Why:   "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals",
+		Fix:   "increase the lock TTL, or investigate why Redis is slow, starting with its SLOWLOG",
 	}
 	if latency.Median >= timeout {
 		finding.Level = Serious
@@ -120,7 +119,6 @@ func checkLatency(f *Facts) []Finding {
 
 	if latency.Ping > latency.Median/2 {
 		finding.Fix = "most of the latency comes from the network; increase the lock TTL or move closer to Redis"
-		finding.Commands = nil
 	}
 
 	return []Finding{finding}
@@ -161,7 +159,7 @@ func checkStalls(f *Facts) []Finding {
 			Code:  codeSlowFork,
 			What:  "Redis was blocked for " + formatDuration(fork) + " the last time it forked to save its data",
 			Why:   why,
-			Fix:   "store less data per server, or take snapshots on a replica",
+			Fix:   "increase the lock TTL, or store less data per server",
 		})
 	}
 
@@ -188,11 +186,12 @@ func checkConnections(f *Facts) []Finding {
 		}
 
 		findings = append(findings, Finding{
-			Level:    level,
-			Code:     codeConnections,
-			What:     fmt.Sprintf("%d of %d connections are in use", now, limit),
-			Why:      "at the limit, a process that needs to reconnect can't renew its locks",
-			Fix:      "find out which program holds the connections, or raise the limit",
+			Level: level,
+			Code:  codeConnections,
+			What:  fmt.Sprintf("%d of %d connections are in use", now, limit),
+			Why:   "at the limit, a process that needs to reconnect can't renew its locks",
+			Fix: "find out which program holds the connections. " +
+				"Each one uses memory and a file descriptor, so raise the limit only if they are needed",
 			Commands: []string{"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", limit*2)},
 		})
 	}
@@ -205,6 +204,8 @@ func checkConnections(f *Facts) []Finding {
 			What:  fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
 			Why: fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect",
 				formatDuration(core.RenewInterval(f.TTL))),
+			Fix: "if reconnecting is fast, accept this warning. " +
+				"Without the timeout, Redis also keeps the connections that other programs leak",
 			Commands: []string{"CONFIG SET timeout 0"},
 		})
 	}
@@ -277,6 +278,7 @@ func checkScripts(f *Facts) []Finding {
 			Code:     codeScriptLimit,
 			What:     "a runaway script can't be killed (lua-time-limit 0)",
 			Why:      "it would block all clients until you kill Redis, which loses all unsaved writes",
+			Fix:      "with a limit, other clients get BUSY errors instead of waiting while a script runs for longer",
 			Commands: []string{"CONFIG SET lua-time-limit 5000"},
 		}}
 	}

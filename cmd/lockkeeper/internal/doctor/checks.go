@@ -94,9 +94,6 @@ func (f *Facts) forServer(use acl.Requirements) acl.Requirements {
 	return use
 }
 
-// aclRule returns the command that creates a user with the permissions that Lockkeeper needs.
-func (f *Facts) aclRule() string { return f.forServer(f.Required.And(f.Follow.Required)).Rule("locks") }
-
 // consequences returns a problem's effect on locks, followed by its effect on the flush job if there is one.
 func (f *Facts) consequences(locks, flush string) string {
 	if f.Flush {

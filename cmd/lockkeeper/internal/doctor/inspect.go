@@ -352,7 +352,6 @@ func inspectAll(ctx context.Context, s *cli.Server, t Target) ([]*Facts, error) 
 	}
 
 	views := querySentinels(queryCtx, s)
-	_, primary := s.Sentinels()
 	all, errs := make([]*Facts, len(nodes)), make([]error, len(nodes))
 	semaphore := make(chan struct{}, 8) // limits concurrent inspections
 	var wg sync.WaitGroup
@@ -381,7 +380,8 @@ func inspectAll(ctx context.Context, s *cli.Server, t Target) ([]*Facts, error) 
 			return nil, errs[i]
 		}
 
-		facts.Sentinels, facts.Primary, facts.Advice = views, primary, s.Conn.TimeoutAdvice(t.TTL)
+		facts.Sentinels = views
+		facts.Advice = s.Conn.TimeoutAdvice(t.TTL)
 		facts.SentinelUser = s.SentinelUser()
 	}
 

@@ -68,7 +68,7 @@ func Diagnose(all ...*Facts) *Report {
 		Server:   f.Info.product(),
 		Verdict:  OK,
 		Findings: []Finding{},
-		Rule:     f.aclRule(),
+		Rule:     f.forServer(f.Required.And(f.Follow.Required)).Rule("locks"),
 		At:       f.At,
 	}
 	if f.Database != nil {

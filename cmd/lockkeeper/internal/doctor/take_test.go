@@ -19,16 +19,10 @@ const pagedMappings = `  - {keys: fans, source: set, take: true, table: fan, cre
   - {keys: board, source: zset, table: board, create: true, each: {name: "{id}"}, key: {id: int64}, columns: {score: float64}}
 `
 
-// printedPermissions returns the permissions in the full ACL rule that doctor prints when some are missing.
+// printedPermissions returns the permissions in the full ACL rule that doctor reports when some are missing.
 func printedPermissions(t *testing.T, args ...string) []string {
 	t.Helper()
-	for _, f := range diagnose(t, cli.ExitFailed, args...).Findings {
-		if f.Check == "rights" {
-			return permissionsOf(f.Commands[len(f.Commands)-1])
-		}
-	}
-	t.Fatal(`got no finding from the "rights" check, want one`)
-	return nil
+	return permissionsOf(diagnose(t, cli.ExitFailed, args...).Rule)
 }
 
 // assertWorkerFlushes adds an entry for each mapping, starts a worker and waits for the rows.
