@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -438,6 +439,57 @@ func TestDetachedOrphanSurvivesAndIsReaped(t *testing.T) {
 		require.NoError(t, err)
 		return syscall.Kill(orphan, 0) == syscall.ESRCH
 	})
+}
+
+// Like a command, timeout leads its own process group.
+func TestOrphanedGroupLeaderIsReaped(t *testing.T) {
+	requireLinuxProgram(t, "timeout")
+	path, readPID := newPIDPipe(t)
+	orphanMayExit, _ := newPIDPipe(t)
+	commandMayExit, _ := newPIDPipe(t)
+	script := fmt.Sprintf("(timeout 600 cat %s & echo $! >%s); read x <%s", orphanMayExit, path, commandMayExit)
+	var command sync.WaitGroup
+	command.Go(func() {
+		code, err := markedShell(script, nil).Run(t.Context())
+		assert.NoError(t, err)
+		assert.Equal(t, code, 0)
+	})
+	orphan := readPID()
+	require.NoError(t, os.WriteFile(orphanMayExit, nil, 0))
+	waitForExit(t, orphan)
+
+	require.NoError(t, os.WriteFile(commandMayExit, []byte("\n"), 0))
+	command.Wait()
+
+	assert.ErrorIs(t, syscall.Kill(orphan, 0), syscall.ESRCH)
+}
+
+func TestOnlyAStopForTheTerminalInterruptsTheCommand(t *testing.T) {
+	requireLinuxProgram(t, "sh")
+	const resumeOnceStopped = `(until grep -q ') T' /proc/$$/stat; do sleep 0.01; done; sleep 0.05; kill -CONT $$) & `
+
+	for _, tt := range []struct {
+		name, script string
+		wantPrompt   bool
+		wantCode     int
+	}{
+		{name: "read", script: "kill -TTIN $$", wantPrompt: true, wantCode: exitSIGTERM},
+		{name: "change of modes", script: "kill -TTOU $$", wantPrompt: true, wantCode: exitSIGTERM},
+		{name: "SIGSTOP", script: resumeOnceStopped + "kill -STOP $$"},
+		{name: "SIGTSTP", script: resumeOnceStopped + "kill -TSTP $$"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			hasPrompted := false
+			command := shell(tt.script, nil)
+			command.Prompted = func() { hasPrompted = true }
+
+			code, err := command.Run(clitest.Context(t))
+
+			require.NoError(t, err)
+			assert.Equal(t, code, tt.wantCode)
+			assert.Equal(t, hasPrompted, tt.wantPrompt)
+		})
+	}
 }
 
 // The filter stays in the command's process group, but its parent is the daemon, which never reaps it.

@@ -74,19 +74,19 @@ func (g *group) isStopped() bool {
 	return p.stopped
 }
 
-// reap reaps adopted processes that have exited. It skips members of our own process group and group leaders in our
-// session, because those may be commands that other code is waiting for.
+// threadAdoptsOrphans reports whether the calling thread is the one whose children adopted returns.
+func threadAdoptsOrphans() bool { return unix.Gettid() == os.Getpid() }
+
+// reap reaps adopted processes that have exited. It skips members of our own process group, because other code may have
+// started them and be waiting for them.
 func reap() {
 	orphans, err := adopted()
-	session, serr := unix.Getsid(0)
-	if err != nil || serr != nil {
+	if err != nil {
 		return // the kernel doesn't provide this information
 	}
 
 	for _, pid := range orphans {
-		group, gerr := unix.Getpgid(pid)
-		of, serr := unix.Getsid(pid)
-		if gerr != nil || serr != nil || group == unix.Getpgrp() || group == pid && of == session {
+		if group, err := unix.Getpgid(pid); err != nil || group == unix.Getpgrp() {
 			continue
 		}
 
@@ -261,8 +261,8 @@ func appendTree(found []process, pid int, seen map[int]bool) []process {
 	return found
 }
 
-// adopted returns the children of our main thread, to which Linux reparents orphans. They include at most one running
-// command, because each command has a thread to itself.
+// adopted returns the children of our main thread, to which Linux reparents orphans. They include no command, because
+// Run starts none on that thread.
 func adopted() ([]int, error) { return childrenOf(os.Getpid(), os.Getpid()) }
 
 func childrenOf(pid, thread int) ([]int, error) {

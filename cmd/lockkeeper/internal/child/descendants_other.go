@@ -10,6 +10,8 @@ func dieWithParent(*syscall.SysProcAttr) {}
 // adopt does nothing, because init reaps orphans on this system.
 func adopt() {}
 
+func threadAdoptsOrphans() bool { return false }
+
 func reap() {}
 
 func (*group) names() []string { return nil }

@@ -24,7 +24,7 @@ type group struct {
 	sessions      map[int]bool // the descendants' sessions, as of the last scan of all sessions
 
 	exited chan int            // receives the command's exit code
-	halted chan syscall.Signal // receives the signal that suspended the command, if it has a terminal
+	halted chan syscall.Signal // receives the signal that suspended the command
 	keys   <-chan os.Signal    // receives Ctrl-Z signals to forward to the group
 }
 
@@ -71,9 +71,7 @@ func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, term
 
 	g.id = cmd.Process.Pid
 	g.guard.send(strconv.Itoa(g.id))
-	options := 0
 	if t := g.terminal; t != nil {
-		options = syscall.WUNTRACED
 		g.keys = t.stops
 		signal.Ignore(syscall.SIGTTOU) // lets us reclaim the terminal; after Start, so it isn't inherited
 		if interactive {
@@ -81,18 +79,18 @@ func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, term
 		}
 	}
 
-	go g.wait(options) // returns when the command exits, which supervise waits for
+	go g.wait() // returns when the command exits, which supervise waits for
 	return g, nil
 }
 
 // isBareScript reports whether err means that an executable file has an unrecognized format.
 func isBareScript(err error) bool { return errors.Is(err, syscall.ENOEXEC) }
 
-// wait waits for the command to exit. With WUNTRACED, it also reports when the command is suspended.
-func (g *group) wait(options int) {
+// wait waits for the command to exit. It also reports when the command is suspended.
+func (g *group) wait() {
 	for {
 		var status syscall.WaitStatus
-		_, err := syscall.Wait4(g.id, &status, options, nil)
+		_, err := syscall.Wait4(g.id, &status, syscall.WUNTRACED, nil)
 		switch {
 		case err == syscall.EINTR:
 			continue

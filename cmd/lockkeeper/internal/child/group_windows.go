@@ -102,6 +102,8 @@ func isBareScript(error) bool { return false }
 // reap does nothing, because Windows has no zombie processes.
 func reap() {}
 
+func threadAdoptsOrphans() bool { return false }
+
 // isInteractive is irrelevant on Windows.
 func (c *Command) isInteractive() bool { return false }
 

@@ -21,6 +21,13 @@ const asParent = "LOCKKEEPER_TEST_AS_PARENT"
 // withoutMark runs that child without a mark.
 const withoutMark = "LOCKKEEPER_TEST_WITHOUT_MARK"
 
+// That process calls Run on its main thread, which is otherwise a matter of chance.
+func init() {
+	if os.Getenv(asParent) != "" {
+		runtime.LockOSThread()
+	}
+}
+
 func TestMain(m *testing.M) {
 	if script := os.Getenv(asParent); script != "" {
 		command := markedShell(script, nil)
@@ -61,4 +68,19 @@ func TestCommandDiesWithKilledParent(t *testing.T) {
 			waitForExit(t, pid)
 		})
 	}
+}
+
+// Linux lists orphans among the children of the main thread, so a command there would be reaped as one of them.
+func TestCommandIsNotAChildOfTheMainThread(t *testing.T) {
+	if _, err := os.Stat("/proc/thread-self/children"); err != nil {
+		t.Skip("optional: /proc doesn't list the children of a thread")
+	}
+	self, err := os.Executable()
+	require.NoError(t, err)
+	parent := exec.Command(self)
+	parent.Env = append(os.Environ(), asParent+"=! grep -qw $$ /proc/$PPID/task/$PPID/children")
+
+	out, err := parent.CombinedOutput()
+
+	require.NoError(t, err, string(out))
 }

@@ -55,6 +55,21 @@ func CheckScript(args []string, dir string) error {
 	return nil
 }
 
+// ExplainRelativePath adds a remedy if err says that program is in a relative directory of PATH. Such a program isn't
+// started, because another user may have planted it in the working directory. Other errors are returned unchanged.
+func ExplainRelativePath(err error, program string) error {
+	if !errors.Is(err, exec.ErrDot) {
+		return err
+	}
+
+	path, _ := exec.LookPath(program) // it returns the path along with ErrDot
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+
+	return fmt.Errorf("%w; if you trust it, write its full path: %s", err, text.ShellWord(path))
+}
+
 // lookPath is exec.LookPath for a Unix program that is started in dir.
 func lookPath(program, dir string) (string, error) {
 	if strings.Contains(program, "/") {

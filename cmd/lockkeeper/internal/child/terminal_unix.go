@@ -104,16 +104,25 @@ func (s *supervisor) handleStop(ctx context.Context, sig syscall.Signal) {
 		return
 	}
 
+	g, t := s.group, s.group.terminal
+	needsTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
+	if t == nil { // any other stop is a pause, which its sender will end
+		if needsTerminal && s.Prompted != nil {
+			s.Prompted()
+			s.interrupt()
+		}
+
+		return
+	}
+
 	// A SIGSTOP usually comes from an operator or a tool that will resume only the command, so keep supervising it,
 	// and take over the keyboard. However, a program that handles Ctrl-Z may use SIGSTOP to suspend itself.
-	g, t := s.group, s.group.terminal
 	t.wasPaused = sig == syscall.SIGSTOP && !g.mayHandleCtrlZ()
 	if t.wasPaused {
 		t.pass(g.id, t.ours)
 		return
 	}
 
-	needsTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	if needsTerminal && (t.foreground() == g.id || t.pass(t.ours, g.id)) {
 		g.signal(syscall.SIGCONT)
 		return

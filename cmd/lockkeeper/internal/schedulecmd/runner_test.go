@@ -64,3 +64,39 @@ func TestFailedRunNamesMissingInterpreter(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckNamesProgramInRelativePathEntry(t *testing.T) {
+	t.Parallel()
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	require.NoError(t, err)
+	require.NoError(t, os.Symlink("/bin/sh", dir+"/migrate"))
+	file := clitest.WriteFile(t, "s.yaml", "schedule: s\njobs: [{name: a, every: 1h, run: [migrate]}]")
+	cmd := clitest.Command(t, []string{"PATH=."}, "schedule", "check", "-f", file)
+	cmd.Dir = dir
+
+	r := clitest.RunCommand(t, cmd)
+
+	r.Assert(t, cli.ExitOK, "write its full path: "+dir+"/migrate\n", "")
+}
+
+// Under cron, such a job fails because it has no terminal.
+func TestJobThatPromptsFails(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ name, script string }{
+		{name: "confirmation", script: "read answer </dev/tty"},
+		{name: "password", script: "stty -echo </dev/tty"},
+		{name: "exits with 0 on SIGTERM", script: "trap 'exit 0' TERM; head -1 /dev/tty"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			f := newFleet(t, `  - {name: a, every: 100ms, shell: "`+tt.script+`"}`)
+			terminal := clitest.NewTerminal(t, f.server)
+
+			terminal.Type("${run% run} schedule run -f " + f.file + "\n")
+
+			terminal.WaitForOutput("waited for the terminal")
+			terminal.WaitForOutput("waited for the terminal") // the next run, so the first has ended
+			f.schedule("history a").Assert(t, cli.ExitOK, "failed", "")
+		})
+	}
+}
