@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -377,6 +378,48 @@ func TestRunKillsCommandIfRedisIsUnreachable(t *testing.T) {
 	assert.False(t, isRunning(t, pid), "the command outlived its lock")
 	assert.Equal(t, process.WaitForExit(), cli.ExitLost)
 	process.AssertLogged(t, "no renewal was answered in time")
+}
+
+// The cleanup after a loss can take longer than a short TTL, and callers rely on EOF to stop working.
+func TestRunClosesStdoutBeforeCleaningUpALostLock(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a whole TTL")
+	t.Parallel()
+	server := redistest.Start(t)
+
+	// On a busy machine, the cleanup may time out before the signal arrives.
+	redistest.WaitFor(t, "run is still alive after EOF", func() bool {
+		proxy := redistest.NewProxy(t, server.Addr())
+		reader, writer, err := os.Pipe()
+		require.NoError(t, err)
+		defer reader.Close()
+		cmd := clitest.Command(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "3s", "x", "--",
+			"sh", "-c", "echo held; exec sleep 600")
+		cmd.Stdout = writer
+		process := clitest.StartCommand(t, cmd)
+		require.NoError(t, writer.Close())
+		_, _ = reader.Read(make([]byte, 1)) // until the command runs, or the lock is lost before that
+
+		proxy.DropTraffic()
+		held, err := io.ReadAll(reader)
+		require.NoError(t, err)
+
+		_ = cmd.Process.Kill() // it may have exited
+		const killed = -1
+		return process.WaitForExit() == killed && len(held) > 0
+	})
+}
+
+func TestRunNamesProgramInRelativePathEntry(t *testing.T) {
+	t.Parallel()
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	require.NoError(t, err)
+	require.NoError(t, os.Symlink("/bin/sh", dir+"/migrate"))
+	cmd := clitest.Command(t, []string{"PATH=."}, "run", "--redis", redistest.Start(t).URL(), "x", "--", "migrate")
+	cmd.Dir = dir
+
+	r := clitest.RunCommand(t, cmd)
+
+	r.Assert(t, exitNotExecutable, "", "write its full path: "+dir+"/migrate\n")
 }
 
 func TestKillingRunKillsCommand(t *testing.T) {
