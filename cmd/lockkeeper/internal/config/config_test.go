@@ -209,6 +209,29 @@ func TestIsSchedule(t *testing.T) {
 	}
 }
 
+func TestFileTypeDoesNotDependOnStyle(t *testing.T) {
+	for _, tt := range []struct {
+		name, text              string
+		wantSchedule, wantFlush bool
+	}{
+		{name: "flow schedule", text: "{schedule: shop, jobs: []}", wantSchedule: true},
+		{name: "compact JSON", text: `{"jobs":[],"schedule":"shop"}`, wantSchedule: true},
+		{name: "JSON with tabs", text: "{\n\t\"schedule\": \"shop\",\n\t\"jobs\": []\n}\n", wantSchedule: true},
+		{name: "indented document", text: "---\n  schedule: shop\n  jobs: []\n", wantSchedule: true},
+		{name: "nested mappings", text: "{jobs: [{env: {mappings: x}}]}", wantSchedule: true},
+		{name: "flow flush file", text: "{job: a, mappings: []}", wantFlush: true},
+		{name: "nested jobs", text: `{"mappings": [{"columns": {"jobs": "text", "schedule": "text"}}]}`, wantFlush: true},
+		{name: "keys of both", text: "{jobs: a, mappings: []}"},
+		{name: "list", text: "[schedule, jobs]"},
+		{name: "syntax error", text: "{schedule: [}"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, IsSchedule([]byte(tt.text)), tt.wantSchedule)
+			assert.Equal(t, isFlush([]byte(tt.text)), tt.wantFlush)
+		})
+	}
+}
+
 func TestShareParsesPercentages(t *testing.T) {
 	for text, want := range map[string]float64{
 		"5%": 0.05, "0%": 0, "100%": 1, "0.1%": 0.001, "2.5%": 0.025, "1e1%": 0.1,
