@@ -98,7 +98,13 @@ type manifest struct {
 
 		Template struct {
 			Spec struct {
+				Volumes []struct {
+					Name     string
+					EmptyDir *struct{}
+				}
 				Containers []struct {
+					VolumeMounts []struct{ Name, MountPath string }
+
 					Args  []string
 					Ports []struct {
 						Name          string
@@ -147,6 +153,23 @@ func TestKubernetesManifestsAreConsistent(t *testing.T) {
 	assert.NoError(t, err)
 
 	checkManifest(t, "kubernetes/schedule.yaml", scheduleReplicas) // packaging/dist runs its config file
+}
+
+// The pod's root file system is read-only, and programs such as mktemp and sort write to /tmp.
+func TestSchedulerPodHasWritableTmp(t *testing.T) {
+	t.Parallel()
+	pod := readManifests(t, "kubernetes/schedule.yaml")["Deployment"].Spec.Template.Spec
+
+	var writable []string
+	for _, volume := range pod.Volumes {
+		for _, mount := range pod.Containers[0].VolumeMounts {
+			if mount.Name == volume.Name && volume.EmptyDir != nil {
+				writable = append(writable, mount.MountPath)
+			}
+		}
+	}
+
+	assert.SliceEqual(t, writable, []string{"/tmp"})
 }
 
 // checkManifest checks a Deployment, and returns the files of its ConfigMap.

@@ -77,7 +77,11 @@ spec:
             - name: config
               mountPath: /etc/lockkeeper
               readOnly: true
+            - name: tmp # for the jobs' temporary files, because the root file system is read-only
+              mountPath: /tmp
       volumes:
+        - name: tmp
+          emptyDir: {}
         - name: config
           configMap:
             name: lockkeeper-tasks
