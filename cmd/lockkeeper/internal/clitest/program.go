@@ -28,7 +28,7 @@ func Main(m *testing.M, sections ...cli.Section) {
 	case os.Getenv(AsProgram) == "":
 		redistest.DefaultSignals()
 		logging.Disable() // as main does
-		os.Exit(m.Run())
+		os.Exit(runWithFakeCrontab(m))
 	case ahead == "":
 		os.Exit(p.Main())
 	default:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -48,7 +47,12 @@ func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 	}
 
 	t, err := src.loadDeployed(c.Context())
-	return t.Schedule, err
+	if err != nil {
+		return nil, err
+	}
+
+	checkUserCrontab(c.Context(), t.Schedule, src.text)
+	return t.Schedule, nil
 }
 
 // readCrontab reads the file that --crontab names. It returns nil without that flag.
@@ -144,10 +148,7 @@ func (h localHost) HasProgram(name string, env []string) bool {
 		h.path = path
 	}
 
-	return slices.ContainsFunc(filepath.SplitList(h.path), func(dir string) bool {
-		_, err := exec.LookPath(filepath.Join(dir, name))
-		return err == nil
-	})
+	return searchPath(name, h.path, "") != ""
 }
 
 const localZoneFile = "/etc/localtime"

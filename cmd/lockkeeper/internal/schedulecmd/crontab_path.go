@@ -1,12 +1,15 @@
 package schedulecmd
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
@@ -62,11 +65,6 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 	}
 
 	own, _ := os.Stat(path) // nil on error, which matches no file
-	lines := make(map[string]bool)
-	for _, line := range config.CommandLines(content) {
-		lines[line] = true
-	}
-
 	for _, pattern := range patterns {
 		others, _ := filepath.Glob(pattern) // the patterns are valid
 		for _, other := range others {
@@ -80,13 +78,51 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 			}
 
 			theirs, _ := textfile.ReadAnyEncoding(other) // an unreadable file has no lines
-			if file == "" && slices.ContainsFunc(config.CommandLines(theirs), func(line string) bool { return lines[line] }) {
+			if file == "" && sharesEntry(content, theirs) {
 				file = other
 			}
 		}
 	}
 
 	return file, false
+}
+
+// sharesEntry reports whether two crontabs have an identical entry. It ignores those that may stay in cron: only cron
+// runs @reboot, and lockkeeper run acquires a lock.
+func sharesEntry(ours, theirs []byte) bool {
+	isOurs := make(map[string]bool)
+	for _, line := range config.CommandLines(ours) {
+		isOurs[line] = true
+	}
+
+	return slices.ContainsFunc(config.CommandLines(theirs), func(line string) bool {
+		return isOurs[line] && !strings.HasPrefix(line, "@reboot") && !nestedRun.MatchString(line)
+	})
+}
+
+// userCrontab is the config.Crontab.CronFile for entries that crontab -l lists.
+const userCrontab = "the current user's crontab"
+
+// crontabListTimeout limits crontab -l, which can hang on a user directory such as LDAP.
+const crontabListTimeout = 3 * time.Second
+
+// checkUserCrontab adds the warning of parseCrontab if a crontab shares an entry with the current user's, whose file
+// only root can read. It starts a program, so only commands that print the warning call it, and a reload doesn't.
+func checkUserCrontab(ctx context.Context, s *config.Schedule, content []byte) {
+	if s.Crontab == nil || s.Crontab.CronFile != "" {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, crontabListTimeout)
+	defer cancel()
+
+	list := exec.CommandContext(ctx, "crontab", "-l")
+	list.WaitDelay = time.Second  // its children may keep the pipe open
+	installed, _ := list.Output() // it fails without cron, or if the user has no crontab
+	if sharesEntry(content, installed) {
+		s.Crontab.CronFile = userCrontab
+		s.Notes = slices.Insert(s.Notes, 0, cronWarning(s, false))
+	}
 }
 
 // cronWarning warns that cron also runs the crontab's commands, and explains how to fix that without renaming the
@@ -96,6 +132,10 @@ func cronWarning(s *config.Schedule, isSame bool) string {
 	warning := fmt.Sprintf("%s: cron also runs %s, on each host and without a lock, so jobs run twice", s.File, o.CronFile)
 	if filepath.Dir(o.CronFile) == "/etc/cron.d" && strings.Contains(filepath.Base(o.CronFile), ".") {
 		warning += " (under cronie; Debian's cron skips a name with a dot)"
+	}
+
+	if o.CronFile == userCrontab {
+		return warning + ". It contains lines from this file: remove them with crontab -e"
 	}
 
 	if !isSame {

@@ -5,12 +5,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // A temporary directory stands in for the root directory.
@@ -111,4 +114,63 @@ mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 			assert.Equal(t, after, before)
 		})
 	}
+}
+
+func TestCheckFindsEntriesInTheUsersCrontab(t *testing.T) {
+	t.Parallel()
+	const entry, atBoot, locked = "30 2 * * * echo invoices", "@reboot echo up", "0 3 * * * /bin/lockkeeper run x -- date"
+	file := clitest.WriteFile(t, "billing.crontab", strings.Join([]string{"CRON_TZ=UTC", entry, atBoot, locked}, "\n"))
+
+	for _, tt := range []struct {
+		name, installed string
+		wantWarning     bool
+	}{
+		{name: "same entry", installed: "# header\n" + entry, wantWarning: true},
+		{name: "other whitespace", installed: "30  2\t* * *  echo invoices ", wantWarning: true},
+		{name: "other time", installed: "30 4 * * * echo invoices"},
+		{name: "commented out", installed: "#" + entry},
+		{name: "same variable", installed: "CRON_TZ=UTC"},
+		{name: "@reboot", installed: atBoot},
+		{name: "lockkeeper run", installed: locked},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := []string{clitest.CrontabScript + "=echo '" + tt.installed + "'"}
+
+			r := clitest.RunCommand(t, clitest.Command(t, env, "schedule", "check", "--crontab", file))
+
+			r.Assert(t, cli.ExitOK, "", "")
+			assert.Equal(t, strings.Contains(r.Stdout, "remove them with crontab -e"), tt.wantWarning, r.Stdout)
+		})
+	}
+}
+
+func TestOnlyCommandsThatWarnListTheUsersCrontab(t *testing.T) {
+	t.Parallel()
+	const entry = "30 2 * * * echo invoices"
+	file := clitest.WriteFile(t, "billing.crontab", "CRON_TZ=UTC\n"+entry+"\n")
+	calls := filepath.Join(t.TempDir(), "calls")
+	env := []string{
+		"LOCKKEEPER_REDIS=" + redistest.Start(t).URL(),
+		clitest.CrontabScript + `=echo "$@" >>` + calls + "; echo '" + entry + "'",
+	}
+
+	scheduler := clitest.Start(t, env, "schedule", "run", "--crontab", file, "--reload")
+	scheduler.WaitForLog("cron also runs the current user's crontab")
+	overwrite(t, file, "CRON_TZ=UTC\n@daily true\n")
+	scheduler.SendSignal(syscall.SIGHUP)
+	scheduler.WaitForLog("reloaded")
+	clitest.RunCommand(t, clitest.Command(t, env, "schedule", "ls", "--crontab", file)).Assert(t, cli.ExitOK, "", "")
+
+	assert.Equal(t, clitest.ReadFile(t, calls), "-l\n")
+}
+
+func TestCheckDoesNotWaitForAHungCrontabProgram(t *testing.T) {
+	testcost.Long(t, "the timeout of crontab -l")
+	t.Parallel()
+	file := clitest.WriteFile(t, "billing.crontab", "CRON_TZ=UTC\n@daily true\n")
+	env := []string{clitest.CrontabScript + "=while echo; do sleep 0.1; done & wait"} // its child keeps the pipe open
+
+	check := clitest.Start(t, env, "schedule", "check", "--crontab", file)
+
+	assert.Equal(t, check.WaitForExit(), cli.ExitOK)
 }

@@ -79,6 +79,10 @@ func runCommand(a *cli.App) *cobra.Command {
 			}
 
 			t, err := loadAtStartup(c.Context(), a, src)
+			if err == nil {
+				checkUserCrontab(c.Context(), t.Schedule, src.text)
+			}
+
 			if c.Context().Err() != nil { // a shutdown is not a failure
 				return nil
 			}
