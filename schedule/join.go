@@ -76,6 +76,7 @@ func (r *runner) joinWith(
 		nudge(r.triggerSeen)
 	}
 
+	r.checkStall(st)
 	r.observeSkips(st)
 	if !wasJoined {
 		r.logAddedTooLate(st)

@@ -135,3 +135,50 @@ func TestObserverSeesJobSource(t *testing.T) {
 		assertSource("crontab:3", "a deploy moves the line")
 	})
 }
+
+func TestObserverExpectsNoRunsOfRemovedJob(t *testing.T) {
+	other := Job{Name: "other", When: Every(time.Hour), Run: doNothing}
+	blocked := Job{Name: "report", When: Every(time.Minute), Run: doNothing, Able: func() error { return errNoDisk }}
+
+	for _, tt := range []struct {
+		name       string
+		schedulers []Job // each has one job
+		wantLate   bool
+	}{
+		{name: "removed", schedulers: []Job{other}},
+		{name: "one scheduler still has it", schedulers: []Job{blocked, other}, wantLate: true},
+		{name: "no scheduler", wantLate: true},
+	} {
+		runCase(t, tt.name, func(t *testing.T, server *fakeServer, _ *runLog) {
+			old := startProcess(t, server, "old", noSkew, Job{Name: "report", When: Every(time.Minute), Run: doNothing})
+			sleepUntil(61 * time.Second)
+			old.stop()
+			for _, job := range tt.schedulers {
+				defer startProcess(t, server, job.Name, noSkew, job).stop()
+			}
+
+			time.Sleep(3 * time.Minute)
+
+			assert.Equal(t, jobStatus(t, newReportObserver(t, server)).Late(), tt.wantLate)
+		})
+	}
+}
+
+func TestObserverCallsOnlySchedulersLeaders(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+		p := startProcess(t, server, "a", noSkew, Job{Name: "report", When: Every(time.Hour), Leader: isLeader, Run: doNothing})
+		defer p.stop()
+		time.Sleep(time.Second)
+		observer := newReportObserver(t, server)
+		if !isLeader { // like lockkeeper run
+			lease, err := observer.locks.Mutex(LockName(testSchedule, "report")).Try(t.Context())
+			require.NoError(t, err)
+			defer func() { assert.NoError(t, lease.Release(context.Background())) }()
+		}
+
+		status := jobStatus(t, observer)
+
+		assert.NotEqual(t, status.Holder, nil)
+		assert.Equal(t, status.Leader, isLeader)
+	})
+}

@@ -138,7 +138,7 @@ func (o oneOff) describe(s *JobStatus, st jobstore.State) {
 		}
 	case o.hasRun(st):
 		s.Done = true
-	case st.Paused != nil:
+	case st.Paused != nil, s.isStalled():
 	case st.Created > 0 && st.Created < o.at:
 		s.Missed = o.time()
 	default:

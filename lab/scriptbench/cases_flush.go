@@ -153,7 +153,7 @@ func jobCases() []benchCase {
 			args: []string{"lk1:" + owner(0) + ":", "10000", label, "0"}, wantPrefix: "1"},
 		{script: ledgerDir + "/lua/epoch.lua", what: "one epoch", keys: []string{k.Epoch}, args: []string{"7"}, wantPrefix: "1"},
 		{script: ledgerDir + "/lua/member.lua", what: many, fill: [][]string{members}, keys: []string{k.Members},
-			args: []string{"me", string(says), "60000000"}, wantPrefix: "[1", plain: plain},
+			args: []string{"me", string(says), forever}, wantPrefix: "[1", plain: plain},
 		{script: ledgerDir + "/lua/status.lua", what: many, fill: append(marks(1), members),
 			keys: append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, aside()...), wantPrefix: "[1", plain: plain},
 	}

@@ -76,7 +76,7 @@ func scheduleCases(l *limits) []benchCase {
 			plain: [][]string{{"LRANGE", "runs", "0", strconv.Itoa(read - 1)}}},
 		{script: jobstore + "/lua/member.lua", what: fmt.Sprintf("%d processes, each with %d jobs that it can't run", processes, unableJobs),
 			fill: [][]string{gather([]string{"HSET", "members"}, processes, func(i int) []string { return []string{strconv.Itoa(i), forever + " " + says} })},
-			keys: []string{"members"}, args: []string{"me", says, "30000"}, wantPrefix: "[1", plain: [][]string{{"HGETALL", "members"}}},
+			keys: []string{"members"}, args: []string{"me", says, forever}, wantPrefix: "[1", plain: [][]string{{"HGETALL", "members"}}},
 		jobListsCase(life),
 		{script: jobstore + "/lua/miss.lua", what: "one tick", fill: job, keys: keys[1:2], args: []string{"1796078062000", "1796078002000"}, wantPrefix: "1"},
 		{script: jobstore + "/lua/memoryinfo.lua", what: "one server", keys: keys[1:2], wantPrefix: "# Memory"},

@@ -57,7 +57,7 @@ func newLedgerOn(t *testing.T, server *redistest.Server, conn script.Runner, red
 		Dirty: jobTag + "dirty", Versions: jobTag + "versions", Clock: jobTag + "clock", Epoch: jobTag + "epoch",
 		Changed: jobTag + "changed", Deleted: jobTag + "deleted", Listed: jobTag + "listed",
 		Parked: jobTag + "parked", Waiting: jobTag + "waiting", Cursors: jobTag + "cursors",
-		Control: jobTag + "control", StagingLog: jobTag + "staging",
+		Control: jobTag + "control", StagingLog: jobTag + "staging", Members: jobTag + "members",
 		Digests: func(table string) string { return jobTag + "digests:" + table },
 		Held:    func(table string) string { return jobTag + "held:" + table },
 	}

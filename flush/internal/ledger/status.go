@@ -128,8 +128,11 @@ func parseReports(now int64, reply any) []Report {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		value := pairs[i+1]
 		publishedAt, text, _ := strings.Cut(value, " ")
-		age := ageAt(now, script.Number(publishedAt))
-		reports = append(reports, Report{Text: text, Age: age})
+		age := time.Duration(now-script.Number(publishedAt)) * time.Microsecond
+		if age < -flushstate.MaxAhead { // the clock went back, and a live worker is about to report again
+			age = -age
+		}
+		reports = append(reports, Report{Text: text, Age: max(0, age)})
 	}
 	return reports
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -335,4 +336,33 @@ func TestUnreportedJobIsHiddenUnlessRedisIsFull(t *testing.T) {
 		assert.Len(t, nightly.Value.Jobs, 2)
 		assert.False(t, nightly.Value.CheckJob("report").OK)
 	})
+}
+
+func TestCollectorHidesOnlyRemovedJobsAfterClockWentBack(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	now := time.Now()
+	addJob := func(name string, seen, doneUntil time.Duration) {
+		key := "lockkeeper:schedule:{nightly/" + name + "}:state"
+		server.Do(t, "HSET", key, "when", "every 1m0s", "last", fmt.Sprint(now.Add(doneUntil).UnixMilli()))
+		server.Do(t, "PEXPIRE", key, fmt.Sprint((90*24*time.Hour + seen).Milliseconds()))
+	}
+	addJob("unpolled", 8*time.Hour, 0)
+	addJob("former", -time.Hour, 8*time.Hour)
+	addJob("removed", 8*time.Hour, 8*time.Hour)
+	// The heartbeat is slightly ahead, so that it lasts on a slow machine.
+	server.Do(t, "HSET", "lockkeeper:schedule:{nightly}:members", "id", fmt.Sprint(now.Add(29*time.Second).UnixMicro(), ` {"hash":"h"}`))
+	server.Do(t, "HSET", schedulerules.JobListsKey(lockkeeper.DefaultPrefix, "nightly"), "h", "1 unpolled former")
+	c := newCollector(t, newLocks(t, server, ""))
+	c.SetTimeout(time.Hour)
+
+	r := c.Schedule(t.Context(), "nightly")
+
+	require.NoError(t, r.Err)
+	var names []string
+	for _, j := range r.Value.Jobs {
+		names = append(names, j.Name)
+	}
+	assert.SliceEqual(t, slices.Sorted(slices.Values(names)), []string{"former", "unpolled"})
+	assert.Equal(t, r.Value.State, monitor.StateStalled)
 }

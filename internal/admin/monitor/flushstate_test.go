@@ -209,3 +209,41 @@ func TestWaitingOrphanDoesNotHideOverdueScan(t *testing.T) {
 
 	assert.False(t, job.Health().OK)
 }
+
+func TestSilentWorkerFailsCheckIfItsLockLastsTooLong(t *testing.T) {
+	silent := flush.Status{Members: []flush.Member{{Epoch: 1, Age: time.Minute}}}
+	paused := silent
+	paused.Pauses = []flush.Pause{{Reason: "audit"}}
+	loading := silent
+	loading.Loading = true
+	active := flush.Status{Members: []flush.Member{{Epoch: 1, Ready: true}}}
+
+	for _, tt := range []struct {
+		name       string
+		status     flush.Status
+		held, left time.Duration
+		fails      bool
+	}{
+		{name: "long TTL", status: silent, held: time.Minute, left: time.Hour},
+		{name: "over an hour left", status: silent, held: time.Minute, left: time.Hour + time.Second, fails: true},
+		{name: "just acquired", status: silent, held: time.Second, left: 2 * time.Hour},
+		{name: "small step back", status: silent, held: -30 * time.Second, left: time.Minute},
+		{name: "acquired in the future", status: silent, held: -31 * time.Second, left: time.Minute, fails: true},
+		{name: "paused job", status: paused, held: -time.Hour, left: time.Hour, fails: true},
+		{name: "load", status: loading, held: -time.Hour, left: time.Hour},
+		{name: "worker that reports", status: active, held: -8 * time.Hour, left: 8 * time.Hour},
+		{name: "custom loop, which never reports", held: time.Minute, left: 2 * time.Hour},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			tt.status.Epoch = 1
+			redisTime := now.Add(10 * time.Minute) // the local clock must not matter
+			holder := lockkeeper.Holder{Label: "web-1", Since: redisTime.Add(-tt.held)}
+
+			f := NewFlush(Origin{}, "players", tt.status, lockkeeper.State{Held: true, Holder: holder, Left: tt.left}, now)
+			f.SetRedisTime(redisTime)
+
+			assert.Equal(t, f.Health().OK, !tt.fails)
+			assert.Equal(t, overviewOf(f).Check().OK, !tt.fails)
+		})
+	}
+}

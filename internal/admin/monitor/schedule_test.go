@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -55,4 +56,40 @@ func TestWaitingAndOneOffJobs(t *testing.T) {
 			assert.Equal(t, s.CheckJob("launch").OK, tt.wantOK)
 		})
 	}
+}
+
+func TestStallAdviceDependsOnTheClocks(t *testing.T) {
+	now := time.Date(2027, 3, 1, 12, 0, 0, 0, time.UTC)
+	job := schedule.JobStatus{Name: "report"}
+	schedulerules.FactsOf(&job).StalledUntil = now.Add(8 * time.Hour)
+
+	for _, tt := range []struct {
+		name        string
+		ahead       time.Duration
+		wantCommand string
+	}{
+		{name: "clocks agree", wantCommand: "lockkeeper schedule forget shop/report"},
+		{name: "slight skew", ahead: 5 * time.Second, wantCommand: "lockkeeper schedule forget shop/report"},
+		{name: "Redis may be slow, so forgetting could repeat ticks", ahead: 8 * time.Hour},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			members := []schedule.Member{{Label: "web-1", Ahead: tt.ahead}}
+
+			s := NewSchedule(ScheduleFile("shop.yaml"), schedule.Status{Schedule: "shop", Time: now, Jobs: []schedule.JobStatus{job}, Members: members})
+
+			assert.Equal(t, s.State, StateStalled)
+			assert.False(t, s.CheckJob("report").OK)
+			assert.Equal(t, s.States[0].Do.Command, tt.wantCommand)
+		})
+	}
+}
+
+func TestManualRunOfLeaderJobIsNoLeader(t *testing.T) {
+	s := NewSchedule(ScheduleFile("shop.yaml"), schedule.Status{Members: []schedule.Member{{Label: "web-1"}}})
+	heldBy := func(who string) Activity {
+		return s.Activity(&schedule.JobStatus{Leader: true, Holder: &schedule.Holder{Who: who, Fence: 7}})
+	}
+
+	assert.Equal(t, heldBy("web-1"), Leading)
+	assert.Equal(t, heldBy("laptop"), Locked)
 }

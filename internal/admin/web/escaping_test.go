@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -20,7 +19,6 @@ func markup(source string) string { return "<x-" + source + ">" }
 func TestPagesEscapeUserText(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
-	inAnHour := time.Now().Add(time.Hour).UnixMicro()
 	pause := fmt.Sprintf(`{"by":%q,"reason":%q}`, markup("operator"), markup("pause"))
 
 	s.acquireSlots(markup("lock"), 2, markup("holder"))
@@ -37,8 +35,8 @@ func TestPagesEscapeUserText(t *testing.T) {
 	s.redis.Do(t, "SET", flushJob+"epoch", "1")
 	s.redis.Do(t, "HSET", flushJob+"control", "pause", pause)
 	s.redis.Do(t, "HSET", flushJob+"members", "a",
-		fmt.Sprintf(`%d {"id":"a","label":%q,"epoch":1,"ready":true,"trouble":%q,"scans":[{"table":"t","advice":%q}]}`,
-			inAnHour, markup("worker"), markup("trouble"), markup("advice")))
+		fmt.Sprintf(`%s {"id":"a","label":%q,"epoch":1,"ready":true,"trouble":%q,"scans":[{"table":"t","advice":%q}]}`,
+			reportTime(), markup("worker"), markup("trouble"), markup("advice")))
 	s.redis.Do(t, "HSET", flushJob+"parked", markup("key"),
 		fmt.Sprintf(`1 1 1 {"table":%q,"column":%q,"reason":%q,"field":%q,"value":%q}`,
 			markup("table"), markup("column"), markup("reason"), markup("field"), markup("value")))

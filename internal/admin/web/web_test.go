@@ -68,10 +68,12 @@ func (s *site) addJob(name, when string) {
 	s.redis.Do(s.t, "PEXPIRE", key, jobStateTTL)
 }
 
-// addScheduler stores a heartbeat in the schedule "nightly", which stays valid for an hour.
+// reportTime returns the timestamp that keeps a report valid for longest. A later one would mean that the clock went back.
+func reportTime() string { return strconv.FormatInt(time.Now().Add(29*time.Second).UnixMicro(), 10) }
+
+// addScheduler stores a heartbeat in the schedule "nightly".
 func (s *site) addScheduler(heartbeat string) {
-	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
-	s.redis.Do(s.t, "HSET", "lockkeeper:schedule:{nightly}:members", "a", inAnHour+" "+heartbeat)
+	s.redis.Do(s.t, "HSET", "lockkeeper:schedule:{nightly}:members", "a", reportTime()+" "+heartbeat)
 }
 
 // request sends an anonymous request and returns the status and body. header alternates names and values.
@@ -216,8 +218,7 @@ func TestPagesShowAdviceAndDoubts(t *testing.T) {
 
 	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"scans":[{"table":"views","advice":"add follow: true"}]}`
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
-	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
-	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", inAnHour+report)
+	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", reportTime()+report)
 	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:control", "meanings", `[{"mapping":"views","keys":"view:{id}"}]`)
 
 	s.open("/flush/players").requireText("Advice for views: add follow: true")
@@ -389,9 +390,8 @@ func TestPagesLeadWithTheStallRatherThanParkedKeys(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = holder.Release(t.Context()) }()
 
-	inAnHour := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)
 	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"interval":1000000000}`
-	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", inAnHour+report)
+	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", reportTime()+report)
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
 	s.redis.Do(t, "ZADD", "lockkeeper:flush:{players}:dirty", strconv.FormatInt(time.Now().Add(-time.Hour).UnixMicro(), 10), "player:1")
 	s.parkEntry("orders", "1", "")

@@ -21,6 +21,7 @@ func flushExamples() (examples []Example) {
 	unknown := monitor.FlushOnRedis("views", flush.Status{})
 	held := lockkeeper.State{Held: true, Holder: lockkeeper.Holder{Label: "web-1"}}
 	foreign := lockkeeper.State{Held: true, Holder: lockkeeper.Holder{Foreign: true}, Left: time.Minute}
+	overlong := lockkeeper.State{Held: true, Holder: lockkeeper.Holder{Label: "web-1", Since: hourAgo}, Left: 8 * time.Hour}
 	free := lockkeeper.State{}
 
 	for name, status := range flushStatuses() {
@@ -35,6 +36,7 @@ func flushExamples() (examples []Example) {
 	}
 
 	add("foreign lock", inFile, flush.Status{}, foreign)
+	add("lock of a silent worker", inFile, withWorker(flush.Member{Age: time.Minute}), overlong)
 	add("replaced", inFile, flush.Status{Successor: "counters"}, free)
 	add("takeover", inFile, flush.Status{Members: []flush.Member{{Label: "web-2", Ready: true}}}, free)
 	add("blocked takeover", inFile, flush.Status{Members: []flush.Member{{Label: "web-2", Trouble: "EOF"}}}, free)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -79,7 +80,14 @@ func jobStatuses() map[string]schedule.JobStatus {
 		"late, waiting":            {Due: now, Waiting: true, Semaphore: "db"},
 		"missed":                   {At: hourAgo, Missed: now},
 		"missed long ago":          {At: now.AddDate(-1, 0, 0), Missed: now},
+		"stalled":                  stalled(""),
+		"stalled and renamed":      stalled("summary"),
 		"long unstoppable run":     {Overruns: true, Running: running, Unstoppable: true},
 		"killed processes":         {Latest: ended(schedule.OK, monitor.LeftoversKilled+": sleep")},
 	}
+}
+
+func stalled(formerName string) (j schedule.JobStatus) {
+	*schedulerules.FactsOf(&j) = schedulerules.JobFacts{StalledUntil: now.Add(8 * time.Hour), StalledFormerName: formerName}
+	return j
 }

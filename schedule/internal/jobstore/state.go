@@ -71,6 +71,15 @@ func (st *State) LatestTick() Millis { return max(st.DoneUntil, st.LastClaimed) 
 // DoneUntil.
 func (st *State) IsZonedTickCurrent() bool { return Millis(st.ZonedTick.Last) == st.DoneUntil }
 
+// LastDone returns DoneUntil without the lead that it has over a zoned tick.
+func (st *State) LastDone() Millis {
+	if st.IsZonedTickCurrent() {
+		return Millis(st.ZonedTick.Tick)
+	}
+
+	return st.DoneUntil
+}
+
 // A PauseChange is a job's latest pause or resume. It holds the raw hash fields, so that Join can restore them.
 type PauseChange struct{ field, pause string }
 

@@ -1,6 +1,7 @@
 package schedulecmd
 
 import (
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -55,4 +56,14 @@ func TestTriggerWarnsAboutPendingOneOffJob(t *testing.T) {
 	f.startAndWait()
 
 	f.schedule("trigger mail").Assert(t, cli.ExitOK, "triggered mail", "will run twice")
+}
+
+func TestTriggerWaitIgnoresRunFromBeforeClockWentBack(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "  - {name: backup, every: 100000h, shell: 'sleep 0.2; exit 3'}\n")
+	future := time.Now().Add(time.Hour).UnixMicro()
+	f.server.Do(t, "RPUSH", "lockkeeper:schedule:{nightly/backup}:runs", fmt.Sprintf("7 trigger %[1]d %[1]d %[1]d ok host/1", future))
+	f.startAndWait()
+
+	f.schedule("trigger backup --wait").Assert(t, cli.ExitFailed, "", "exit code 3")
 }

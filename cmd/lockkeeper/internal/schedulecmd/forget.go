@@ -24,7 +24,8 @@ func forgetCommand(a *cli.App) *cobra.Command {
 pause state and pending requests. The schedule then disappears from lockkeeper status and the
 dashboard. No config file is required.
 
-Use SCHEDULE/JOB to delete a single job that you have removed from the config file.
+Use SCHEDULE/JOB to delete a single job that you have removed from the config file, or to
+recover from CLOCK WENT BACK.
 
 You can't delete a schedule or job that a running scheduler still uses. The command asks for
 confirmation, and requires --yes when there is no terminal.`,
@@ -114,11 +115,14 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 
 	running := strings.Join(processes, " and ")
 	switch {
+	case len(s.Unconfirmed) > 0:
+		return nil, fmt.Errorf("%s may still be running on %s, whose last report is ahead of the Redis clock; "+
+			"stop its schedulers first or, if they were killed, start and stop one to remove the report", name, strings.Join(s.Unconfirmed, " and "))
 	case running == "":
 	case !isJob:
 		return nil, fmt.Errorf("%s is still running on %s; stop its schedulers first, or wait 30s if they were killed", name, running)
 	case slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Name == job }):
-		return nil, fmt.Errorf("%s runs %s, or did in the last few minutes; remove the job from the config file, restart the schedulers, and retry in a minute", running, what)
+		return nil, fmt.Errorf("%s runs %s, or did in the last few minutes; stop all schedulers first, or remove the job from the config file, restart them, and retry in a minute", running, what)
 	}
 
 	if isJob {

@@ -102,3 +102,19 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	assert.Equal(t, r.Stdout, want)
 	assert.Len(t, keys(), 0)
 }
+
+func TestForgetCountsFutureHeartbeatAsAlive(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, quietJob)
+	f.server.Do(t, "HSET", "lockkeeper:schedule:{nightly/quiet}:state", "when", "every 24h0m0s")
+	heartbeat := fmt.Sprint(time.Now().Add(time.Hour).UnixMicro(), ` {"label":"web-1/12"}`)
+	f.server.Do(t, "HSET", "lockkeeper:schedule:{nightly}:members", "id", heartbeat)
+
+	assert.Equal(t, f.status().State, monitor.StateNoProcess)
+	for _, name := range []string{"nightly", "nightly/quiet"} {
+		f.scheduleWithoutFile("forget", name, "--yes").Assert(t, cli.ExitFailed, "", "nightly may still be running on web-1/12")
+	}
+
+	f.startAndWait().SignalAndWait(syscall.SIGTERM)
+	f.scheduleWithoutFile("forget nightly/quiet --yes").Assert(t, cli.ExitOK, "deleted nightly/quiet", "")
+}

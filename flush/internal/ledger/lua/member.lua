@@ -24,7 +24,7 @@ local live = {}
 for i = 1, #members, 2 do
   local id, record = members[i], members[i + 1]
   local publishedUs = tonumber(string.match(record, '^(%d+) ') or 0)
-  if tonumber(nowUs) - publishedUs > tonumber(maxAgeUs) then
+  if math.abs(tonumber(nowUs) - publishedUs) > tonumber(maxAgeUs) then -- the clock can go back
     redis.call('HDEL', membersKey, id)
   else
     live[#live + 1] = id
