@@ -46,8 +46,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Job {{ $labels.schedule }}/{{ $labels.name }} has failed, or has not succeeded for two intervals
-          description: "Check its recent runs: lockkeeper schedule history {{ $labels.schedule }}/{{ $labels.name }}"
+          summary: Job {{ $labels.schedule }}/{{ $labels.name }} has failed, is late or can't run
+          description: "lockkeeper status shows why. To check its recent runs: lockkeeper schedule history {{ $labels.schedule }}/{{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#when-a-run-fails
       - alert: LockkeeperScheduleReloadFailed
         expr: lockkeeper_schedule_reload_ok == 0

@@ -53,8 +53,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, schedule: nightly, name: report}
             exp_annotations:
-              summary: Job nightly/report has failed, or has not succeeded for two intervals
-              description: "Check its recent runs: lockkeeper schedule history nightly/report"
+              summary: Job nightly/report has failed, is late or can't run
+              description: "lockkeeper status shows why. To check its recent runs: lockkeeper schedule history nightly/report"
               runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#when-a-run-fails
       - alertname: LockkeeperRedisEmptied
         eval_time: 0s # at once
