@@ -53,6 +53,14 @@ var proxyOutages = []proxyOutage{{
 	},
 	reason: proxyLacksServer,
 }, {
+	// Supavisor reads a role's password from the database. Its own codes for this also cover a role that doesn't exist.
+	codes: hostedProxyCodes,
+	phrases: []string{
+		"auth_query connection failed", "auth_query secret check timed out", "connection to database not available",
+		"failed to retrieve database credentials",
+	},
+	reason: proxyLacksServer,
+}, {
 	codes:  []string{"2003", "9001", "9002", "9501"}, // MySQL Router, ProxySQL (900x) and RDS Proxy
 	reason: proxyLacksServer,
 }}

@@ -34,6 +34,13 @@ func TestOnlyAProxyOutageIsAwaited(t *testing.T) {
 		"unknown database":         {postgres("08P01", "no such database: app"), false},
 		"ProxySQL rejects a login": {&mysql.MySQLError{Number: 1045}, false},
 		"ProxySQL lacks a command": {&mysql.MySQLError{Number: 9003}, false},
+
+		// Supavisor reads a role's password from the database, so an outage can look like a failed login.
+		"password query is queued":      {postgres("XX000", "(EAUTHQUERY) authentication query failed: connection to database not available"), true},
+		"password query times out":      {postgres("XX000", "(EAUTHQUERY) auth_query secret check timed out"), true},
+		"password query can't connect":  {postgres("XX000", "(EAUTHQUERY) auth_query connection failed: timeout"), true},
+		"password queries keep failing": {postgres("XX000", "(ECIRCUITBREAKER) failed to retrieve database credentials after multiple attempts"), true},
+		"password query finds no role":  {postgres("XX000", "(EAUTHQUERY) user not found in the database"), false},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) { assert.Equal(t, sqlopen.IsDown(tt.err), tt.isDown) })
