@@ -2,6 +2,7 @@ package lockkeepertest_test
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -135,6 +136,40 @@ func TestMemoryRunsAFlush(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMemoryRunsAListWithAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := lockkeepertest.NewMemory()
+		locks := newClient(t, memory, lockkeeper.Config{})
+		db, err := sql.Open("sqlite", "file:"+t.TempDir()+"/shop.db?_pragma=busy_timeout(10000)&_txlock=immediate")
+		require.NoError(t, err)
+		defer db.Close()
+		_, err = db.Exec("CREATE TABLE orders (id INTEGER PRIMARY KEY, status TEXT)")
+		require.NoError(t, err)
+
+		each := &flush.Each{Value: "{id}:{status}"}
+		columns := []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "status", Type: flush.Text}}
+		engine, err := flush.Open(t.Context(), locks, db, sqlfence.SQLite, flush.Config{Job: "job", Mappings: []flush.Mapping{
+			{Keys: "orders", Source: flush.Lists, Each: each, Take: true, Table: "orders", Write: flush.Insert, Columns: columns},
+			{
+				Keys: "payments", Source: flush.Lists, Each: each, Take: true, Name: "payments", After: []string{"orders"},
+				Values: columns, SQL: []string{"UPDATE orders SET status = :status WHERE id = :id"},
+			},
+		}})
+		require.NoError(t, err)
+		const push = "redis.call('RPUSH', KEYS[1], '1:new') return redis.call('RPUSH', KEYS[2], '1:paid')"
+		_, err = memory.Eval(t.Context(), push, []string{"orders", "payments"}, nil)
+		require.NoError(t, err)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		runErr := engine.Run(ctx, locks)
+
+		var status string
+		require.NoError(t, db.QueryRow("SELECT status FROM orders").Scan(&status), runErr)
+		assert.Equal(t, status, "paid", runErr)
+	})
 }
 
 func TestUnknownCommandIsNamed(t *testing.T) {

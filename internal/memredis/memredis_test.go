@@ -205,6 +205,7 @@ func TestLuaMatchesRedis(t *testing.T) {
 			return redis.call('GET', 'long')`},
 		{name: "failed commands write nothing", script: `redis.pcall('ZADD', 'zset', 1, 'a', 'x', 'b')
 			redis.pcall('HSET', 'hash', 'a', 1, 'b') return redis.call('EXISTS', 'zset', 'hash')`},
+		{name: "sha1hex", script: `return {redis.sha1hex('a'), redis.sha1hex(''), redis.sha1hex('\0\255'), redis.sha1hex(7)}`},
 		{name: "boolean argument", script: `return redis.call('GET', false)`},
 		{name: "no command", script: `return redis.call()`},
 		{name: "error", script: `error('no')`},
@@ -260,26 +261,59 @@ func TestCommandsOfAllScriptsAreKnown(t *testing.T) {
 		"CLUSTER", "SLOTS", // sent only to a cluster
 		"EVALSHA", // a script checks the permission, but doesn't call it
 	}
-	comment := regexp.MustCompile(`-- .*`)
 	word := regexp.MustCompile(`'([A-Z]{3,})'|(?:call|ask)(?:\(|, )'(\w+)'`)
-	root := os.DirFS("../..")
 
 	calls := 0
-	err := fs.WalkDir(root, ".", func(path string, _ fs.DirEntry, _ error) error {
-		if strings.HasPrefix(path, ".") || !strings.HasSuffix(path, ".lua") {
-			return nil
-		}
-		text, err := fs.ReadFile(root, path)
-		for _, match := range word.FindAllStringSubmatch(comment.ReplaceAllString(string(text), ""), -1) {
+	for path, code := range readAllScripts(t) {
+		for _, match := range word.FindAllStringSubmatch(code, -1) {
 			calls++
 			name := strings.ToUpper(match[1] + match[2])
 			if commands[name].run == nil && !slices.Contains(ignored, name) {
 				t.Errorf("%s calls %s, which is missing from the table in commands.go", path, name)
 			}
 		}
+	}
+
+	assert.GreaterOrEqual(t, calls, 200, "the pattern must find the calls")
+}
+
+func TestFunctionsOfAllScriptsAreKnown(t *testing.T) {
+	// Redis 6 lacks these too, so the scripts work without them.
+	optional := []string{"redis.acl_check_cmd", "redis.REDIS_VERSION_NUM", "redis.VALKEY_VERSION_NUM"}
+	field := regexp.MustCompile(`\bredis\.\w+`)
+	usedBy := make(map[string]string)
+	for path, code := range readAllScripts(t) {
+		for _, name := range field.FindAllString(code, -1) {
+			usedBy[name] = path
+		}
+	}
+	assert.NotEqual(t, usedBy["redis.call"], "", "the pattern must find the calls")
+
+	server := New(time.Now)
+	for name, path := range usedBy {
+		kind, err := server.Run(Compile("return type("+name+")"), nil, nil)
+		assert.NoError(t, err, name)
+		if kind == "nil" && !slices.Contains(optional, name) {
+			t.Errorf("%s uses %s, which is missing from newInterpreter", path, name)
+		}
+	}
+}
+
+// readAllScripts returns the repository's Lua files by path, without their comments.
+func readAllScripts(t *testing.T) map[string]string {
+	t.Helper()
+	comment := regexp.MustCompile(`-- .*`)
+	root := os.DirFS("../..")
+
+	scripts := make(map[string]string)
+	err := fs.WalkDir(root, ".", func(path string, _ fs.DirEntry, _ error) error {
+		if strings.HasPrefix(path, ".") || !strings.HasSuffix(path, ".lua") {
+			return nil
+		}
+		text, err := fs.ReadFile(root, path)
+		scripts[path] = comment.ReplaceAllString(string(text), "")
 		return err
 	})
-
 	assert.NoError(t, err)
-	assert.GreaterOrEqual(t, calls, 200, "the pattern must find the calls")
+	return scripts
 }

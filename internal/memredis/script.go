@@ -129,6 +129,11 @@ func newInterpreter() *interpreter {
 	in.SetGlobal("redis", in.SetFuncs(in.NewTable(), map[string]lua.LGFunction{
 		"call":  func(*lua.LState) int { return in.callCommand(true) },
 		"pcall": func(*lua.LState) int { return in.callCommand(false) },
+		"sha1hex": func(vm *lua.LState) int {
+			sum := sha1.Sum([]byte(vm.ToString(1)))
+			vm.Push(lua.LString(hex.EncodeToString(sum[:])))
+			return 1
+		},
 	}))
 	mendLibrary(in.LState)
 	in.Push(in.NewFunctionFromProto(Compile(prelude).code))
