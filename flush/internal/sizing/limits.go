@@ -10,9 +10,13 @@ import (
 // nearlyFull is the fill above which a transaction counts as full: the row limits are what bounded it.
 const nearlyFull = 0.9
 
-// AdjustAfterCommit adjusts the row limits after a commit.
-func (s *Sizer) AdjustAfterCommit(changes []batch.Change, took time.Duration) {
+// AdjustAfterCommit adjusts the row limits after a commit. exclusiveCommit is the part of took in which the commit
+// itself kept all readers out, as on SQLite with a rollback journal. It is 0 for other databases.
+func (s *Sizer) AdjustAfterCommit(changes []batch.Change, took, exclusiveCommit time.Duration) {
 	size := s.measure(changes)
+	if exclusiveCommit > 0 {
+		took += s.commitCost.observe(size.totalRows, exclusiveCommit) - exclusiveCommit
+	}
 	s.overhead.observe(len(changes), took)
 
 	switch {

@@ -18,6 +18,7 @@ type Sizer struct {
 	batchSize   int
 	limits      map[*route.Route]float64 // table rows per transaction
 	overhead    overhead                 // the fixed cost of a transaction
+	commitCost  commitCost               // the part of an exclusive commit that its rows cause
 	lastTimeout time.Duration            // how long the last timed-out transaction ran
 }
 
@@ -99,6 +100,7 @@ func (s *Sizer) limitOf(r *route.Route) float64 {
 // A transactionSize says how much a transaction writes.
 type transactionSize struct {
 	rowCounts map[*route.Route]float64
+	totalRows int
 	fill      float64 // 1 means that the rows just reach their limits
 }
 
@@ -111,6 +113,7 @@ func (s *Sizer) measure(changes []batch.Change) transactionSize {
 			count += tableRowCount(&run[i])
 		}
 		size.rowCounts[r] += float64(count)
+		size.totalRows += count
 		size.fill += float64(count) / s.limitOf(r)
 	}
 	return size

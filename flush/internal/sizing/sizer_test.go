@@ -62,10 +62,46 @@ func TestSizerAdaptsToDatabaseSpeed(t *testing.T) {
 				if i > 0 {
 					assert.LessOrEqual(t, took, c.longest, "transaction", i)
 				}
-				sizer.AdjustAfterCommit(backlog[:n], took)
+				sizer.AdjustAfterCommit(backlog[:n], took, 0)
 			}
 
 			assert.GreaterOrEqual(t, n, c.minRows)
+		})
+	}
+}
+
+// On SQLite with a rollback journal, a commit keeps readers out while it waits for the disk and for earlier readers.
+func TestSizerCountsOnlyTheCommitTimeOfRows(t *testing.T) {
+	for name, c := range map[string]struct {
+		fixed, perRow, wait time.Duration // every third commit waits for a reader
+		minAverage, maxRows int
+	}{
+		"slow for each page":      {fixed: time.Millisecond, perRow: 3 * time.Millisecond, minAverage: 250, maxRows: 600},
+		"slow for each sync":      {fixed: 30 * time.Millisecond, minAverage: 4000, maxRows: maxBatch},
+		"very slow for each sync": {fixed: 2 * time.Second, minAverage: 4000, maxRows: maxBatch},
+		"short waits for readers": {fixed: 300 * time.Millisecond, wait: 400 * time.Millisecond, minAverage: 4000, maxRows: maxBatch},
+		"long waits for readers":  {fixed: time.Millisecond, wait: 5 * time.Second, minAverage: 250, maxRows: maxBatch},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
+			backlog := newBacklog(maxBatch)
+
+			const transactions = 60
+			written, most := 0, 0
+			for i := range transactions {
+				n := sizer.CountFitting(backlog)
+				statements := time.Duration(n) * 10 * time.Microsecond
+				commit := c.fixed + time.Duration(n)*c.perRow
+				if i%3 == 2 {
+					commit += c.wait
+				}
+				sizer.AdjustAfterCommit(backlog[:n], statements+commit, commit)
+				written += n
+				most = max(most, n)
+			}
+
+			assert.GreaterOrEqual(t, written/transactions, c.minAverage, "average rows per transaction")
+			assert.LessOrEqual(t, most, c.maxRows, "rows of the largest transaction")
 		})
 	}
 }
@@ -79,7 +115,7 @@ func TestSizerIgnoresJitter(t *testing.T) {
 	written := 0
 	for range transactions {
 		n := sizer.CountFitting(backlog)
-		sizer.AdjustAfterCommit(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond)
+		sizer.AdjustAfterCommit(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond, 0)
 		written += n
 	}
 
@@ -95,7 +131,7 @@ func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 	}
 
 	for range 50 {
-		sizer.AdjustAfterCommit(mixed[:sizer.CountFitting(mixed)], 71*time.Millisecond)
+		sizer.AdjustAfterCommit(mixed[:sizer.CountFitting(mixed)], 71*time.Millisecond, 0)
 	}
 
 	for i := range mixed {
@@ -113,16 +149,16 @@ func TestConfiguredBatchShrinksOnlyAfterTimeout(t *testing.T) {
 		assert.Equal(t, sizer.BatchSize(), 100, when)
 	}
 
-	sizer.AdjustAfterCommit(changes[:3], time.Millisecond)
-	sizer.AdjustAfterCommit(changes, 20*time.Second)
+	sizer.AdjustAfterCommit(changes[:3], time.Millisecond, 0)
+	sizer.AdjustAfterCommit(changes, 20*time.Second, 0)
 	sizer.AdjustAfterBatch(100, true, 20*time.Second)
 	assertTransactionSize("after a slow transaction", 100)
 
 	sizer.AdjustAfterTimeout(changes, 30*time.Second)
-	sizer.AdjustAfterCommit(changes[:50], 18*time.Second)
+	sizer.AdjustAfterCommit(changes[:50], 18*time.Second, 0)
 	assertTransactionSize("after a timeout", 50)
 
-	sizer.AdjustAfterCommit(changes[:50], time.Second)
+	sizer.AdjustAfterCommit(changes[:50], time.Second, 0)
 	assertTransactionSize("when the database is fast again", 100)
 }
 
@@ -130,7 +166,7 @@ func TestSmallRemainderJoinsLargeTransaction(t *testing.T) {
 	sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
 	changes := newBacklog(maxBatch)
 
-	sizer.AdjustAfterCommit(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
+	sizer.AdjustAfterCommit(changes[:2000], 50*time.Millisecond, 0) // so 4,000 rows take the 100 ms that the sizer aims at
 
 	assert.Equal(t, sizer.CountFitting(changes[:4500]), 4500)
 	assert.Equal(t, sizer.CountFitting(changes), 4000)

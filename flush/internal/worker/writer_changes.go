@@ -156,7 +156,7 @@ func (w *writer) recordCommit(b *pendingBatch, tx txResult) {
 	// wait for one, for up to FirstLockTimeout.
 	mayBeLockWait := tx.limits.FirstLockTimeout > 0 && len(tx.changes) == 1
 	if !mayBeLockWait {
-		w.sizer.AdjustAfterCommit(tx.changes, tx.took-tx.syncedFor)
+		w.sizer.AdjustAfterCommit(tx.changes, tx.took, tx.syncedFor)
 	}
 	w.turn.record(b, tx)
 	w.waiting.RecordCommitted(tx.changes, time.Now())

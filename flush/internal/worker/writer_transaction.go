@@ -24,7 +24,7 @@ type txResult struct {
 	transaction
 	took         time.Duration
 	exclusiveFor time.Duration // how long it had the database to itself, if its commit kept readers out
-	syncedFor    time.Duration // how much of that it waited for readers and the disk, which fewer rows wouldn't shorten
+	syncedFor    time.Duration // how much of that its commit waited for readers and the disk
 	err          error
 }
 
