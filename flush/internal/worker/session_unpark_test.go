@@ -53,6 +53,64 @@ func TestEntryIsUnparkedWhenItsCauseIsGone(t *testing.T) {
 	}, mappings...)
 }
 
+// An edit puts a broader mapping first, which parks player:1 because "player" is no integer.
+func TestDeleteStaysParkedWhileAnotherMappingHidesItsKey(t *testing.T) {
+	t.Parallel()
+	deletesMissing := flushtest.Players()
+	deletesMissing.Missing = flush.Delete
+	broad := flush.Mapping{
+		Keys: "{shard}:{id}", Table: "shard", Create: true,
+		Key: flushtest.Columns("shard int64", "id int64"), Columns: flushtest.Columns("n int64"),
+	}
+	for _, tt := range []struct {
+		name    string
+		players flush.Mapping
+		remove  func(env *flushtest.Env)
+	}{
+		{name: "marked as deleted", players: flushtest.Players(), remove: func(env *flushtest.Env) { env.DeleteMarked("player:1") }},
+		{name: "emptied", players: deletesMissing, remove: func(env *flushtest.Env) { env.DoMarked("player:1", "HDEL", "name") }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.players, broad)
+			env.SetMarked("player:1", "name", "Ann")
+			env.RunPass()
+			env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+
+			wrong := env.WithMappings(broad, tt.players)
+			s := wrong.NewSession()
+			env.SetMarked("player:1", "name", "Anna")
+			wrong.RunPassWith(s)
+			tt.remove(env)
+			wrong.RunPassWith(s)
+			wrong.RunPassWith(s) // looks for parked keys that have left Redis
+			env.AssertDirtyAndParked(0, 1)
+
+			env.RunPass()
+			env.AssertRows(flushtest.SelectPlayers, "")
+			env.AssertDirtyAndParked(0, 0)
+		})
+	}
+}
+
+func TestMisnamedKeyIsUnparkedWhenItIsDeleted(t *testing.T) {
+	t.Parallel()
+	byName := flush.Mapping{
+		Keys: "{kind}:{name}", Except: []string{"player:{name}"}, Table: "named", Create: true,
+		Key: flushtest.Columns("kind text", "name text"), Columns: flushtest.Columns("n int64"),
+	}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), byName)
+	s := env.NewSession()
+	env.SetMarked("player:ann", "name", "Ann")
+	env.RunPassWith(s)
+	env.AssertDirtyAndParked(0, 1)
+
+	env.DeleteMarked("player:ann")
+	env.RunPassWith(s)
+	env.RunPassWith(s) // looks for parked keys that have left Redis
+
+	env.AssertDirtyAndParked(0, 0)
+}
+
 func TestVanishedParkedValueIsALoss(t *testing.T) {
 	t.Parallel()
 	id, n := flushtest.Columns("id int64"), flushtest.Columns("n int64")
