@@ -162,8 +162,13 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 		return nil
 	}
 
+	mayHaveCalledFunction := false
 	for i, stmt := range s.parsed {
-		secured, err := s.db.server.findSecured(ctx, q, stmt.UpdatedTables()...)
+		updated := stmt.UpdatedTables()
+		if len(updated) == 0 && stmt.At(stmt.Verb).Is("SELECT", "CALL") && stmt.Has("(") {
+			mayHaveCalledFunction = true
+		}
+		secured, err := s.db.server.findSecured(ctx, q, updated...)
 		if err != nil {
 			return err
 		}
@@ -171,9 +176,17 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 			if !stmt.Has("WHERE", "MERGE") && t.allows("UPDATE") { // an UPDATE that reads no column needs no SELECT policy
 				continue
 			}
-			if err := check(t); err != nil {
-				return usersql.InStatement(i, err)
+			hiddenErr := check(t)
+			if hiddenErr == nil {
+				continue
 			}
+			if mayHaveCalledFunction {
+				// That function may use set_config too, so this and all later statements may run as another role.
+				if canSwitch, err := s.db.server.canSwitchRole(ctx, q); err != nil || canSwitch {
+					return err
+				}
+			}
+			return usersql.InStatement(i, hiddenErr)
 		}
 	}
 	return nil

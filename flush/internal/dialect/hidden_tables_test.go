@@ -249,6 +249,44 @@ func TestStatementsThatNeedNoOtherPolicyStillRun(t *testing.T) {
 	}
 }
 
+// SET ROLE requires that the session's user is a member of the role:
+// https://www.postgresql.org/docs/current/sql-set-role.html
+func TestPolicyCheckStopsWhereTheRoleMayChange(t *testing.T) {
+	t.Parallel()
+	const (
+		join     = "GRANT @role_other TO @role"
+		lockByID = "SELECT pg_advisory_xact_lock(:id)"
+	)
+	tests := []struct {
+		name, setup string
+		statements  []string
+		hidden      string // the command that the error names, or "" if the row is updated
+	}{
+		{name: "function", setup: join, statements: []string{"SELECT enter()", updateByID, "SELECT leave()"}},
+		{name: "procedure", setup: join, statements: []string{"CALL enter_now()", updateByID, "SELECT leave()"}},
+		{name: "update before the function", setup: join, statements: []string{updateByID, "SELECT enter()"}, hidden: "SELECT"},
+		{name: "no function", setup: join, statements: []string{"SELECT FROM t WHERE id = :id FOR UPDATE", updateByID}, hidden: "SELECT"},
+		{name: "no other role", statements: []string{lockByID, updateByID}, hidden: "SELECT"},
+		{name: "only a predefined role", setup: "GRANT pg_monitor TO @role", statements: []string{lockByID, updateByID}, hidden: "SELECT"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			s := newSecuredDB(t)
+			s.exec("ALTER ROLE @role NOINHERIT; REVOKE @role_group FROM @role; GRANT ALL ON t TO @role_other;"+tt.setup,
+				enableSecurity, "CREATE POLICY p ON t TO @role_other USING (true)",
+				"CREATE FUNCTION enter() RETURNS text LANGUAGE sql AS $$SELECT set_config('role', '@role_other', true)$$",
+				"CREATE FUNCTION leave() RETURNS text LANGUAGE sql AS $$SELECT set_config('role', 'none', true)$$",
+				"CREATE PROCEDURE enter_now() LANGUAGE sql AS $$SELECT enter()$$")
+
+			s.assertHidden(s.statements(tt.statements...).Probe(t.Context(), s.pool), tt.hidden, "probe")
+			s.assertHidden(s.run(1, tt.statements...), tt.hidden, "run")
+
+			isUpdated := storetest.QueryValue[bool](t, s.owner, "SELECT n = 1 FROM t")
+			assert.Equal(t, isUpdated, tt.hidden == "")
+		})
+	}
+}
+
 func TestHiddenTableIsNotReadAsEmpty(t *testing.T) {
 	t.Parallel()
 	s := newSecuredDB(t)

@@ -34,6 +34,12 @@ const postgresHasRows = `EXISTS (
   SELECT FROM (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text))) AS r (id)
   WHERE pg_stat_get_live_tuples(id) > 0 OR (pg_relation_size(id) > 0 AND pg_stat_get_tuples_inserted(id) = 0))`
 
+// postgresOtherRoleQuery tests whether the session's user is a member of another role. Predefined roles don't count,
+// because every database owner is a member of one. Since PostgreSQL 16, a membership can forbid SET ROLE.
+const postgresOtherRoleQuery = `SELECT EXISTS (
+  SELECT FROM pg_roles WHERE rolname <> session_user AND rolname !~ '^pg_' AND pg_has_role(session_user, oid,
+    CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END))`
+
 func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...string) ([]securedTable, error) {
 	if len(quotedNames) == 0 {
 		return nil, nil
@@ -68,6 +74,11 @@ func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) er
 		return err
 	}
 	return query(ctx, q, scan, postgresPoliciesQuery, t.quotedName)
+}
+
+func (postgres) canSwitchRole(ctx context.Context, q Queryer) (canSwitch bool, err error) {
+	err = query(ctx, q, scanInto(&canSwitch), postgresOtherRoleQuery)
+	return canSwitch, err
 }
 
 // searchRows runs in a savepoint. Rolling that back undoes the timeout, the row lock and any failure.
