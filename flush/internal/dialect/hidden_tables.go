@@ -30,15 +30,31 @@ const (
 
 // A sighting is the outcome of the last search of a table. It holds for as long as the policies stay the same.
 type sighting struct {
+	table     string // its canonical name
 	policies  []policy
 	at        time.Time
 	hasRow    bool  // the policies have shown a row
 	hiddenErr error // they have hidden all rows
 }
 
+// isUndecided reports whether the search failed or timed out.
+func (s sighting) isUndecided() bool { return !s.hasRow && s.hiddenErr == nil }
+
 // savesSearch reports whether the policies have shown a row, or a recent search had no result.
 func (s sighting) savesSearch() bool {
-	return s.hasRow || (s.hiddenErr == nil && time.Since(s.at) < searchBackoff)
+	return s.hasRow || (s.isUndecided() && time.Since(s.at) < searchBackoff)
+}
+
+// UndecidedTables returns the tables whose policies may hide all rows, because the last search for one had no result.
+func (db *DB) UndecidedTables() (names []string) {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	for _, s := range db.sightings {
+		if s.isUndecided() {
+			names = append(names, s.table)
+		}
+	}
+	return names
 }
 
 func (db *DB) sightingOf(quotedName string) sighting {
@@ -48,6 +64,7 @@ func (db *DB) sightingOf(quotedName string) sighting {
 }
 
 func (db *DB) recordSighting(t securedTable, s sighting) {
+	s.table = t.canonicalName
 	s.policies = t.policies
 	s.at = time.Now()
 	db.mu.Lock()

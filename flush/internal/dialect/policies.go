@@ -31,9 +31,10 @@ func (p policy) appliesTo(command string) bool { return p.command == command || 
 
 // A securedTable is a table whose row-level security applies to this user.
 type securedTable struct {
-	quotedName string
-	policies   []policy
-	remedy     string // a CREATE POLICY statement that admits this user to all rows
+	quotedName    string
+	canonicalName string // as the server prints it, however a mapping spells it
+	policies      []policy
+	remedy        string // a CREATE POLICY statement that admits this user to all rows
 }
 
 // allows reports whether each of the commands has a policy. A command without one finds no row.

@@ -11,7 +11,7 @@ import (
 
 // postgresSecuredQuery selects those of the tables in $1 whose row-level security applies to this user, each with its
 // remedy. It doesn't mention pg_policy in FROM, which a hardened server lets no ordinary role read.
-const postgresSecuredQuery = `SELECT t,
+const postgresSecuredQuery = `SELECT t, to_regclass(t)::text,
   format('CREATE POLICY %I ON %s TO %I USING (true);', 'for_' || current_user, to_regclass(t), current_user)
 FROM unnest($1::text[]) AS t
 WHERE row_security_active(to_regclass(t)) AND has_table_privilege('pg_catalog.pg_policy', 'SELECT')`
@@ -48,7 +48,7 @@ func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...str
 	var secured []securedTable
 	scan := func(rows *sql.Rows) error {
 		var t securedTable
-		err := rows.Scan(&t.quotedName, &t.remedy)
+		err := rows.Scan(&t.quotedName, &t.canonicalName, &t.remedy)
 		secured = append(secured, t)
 		return err
 	}

@@ -1,7 +1,9 @@
 package worker_test
 
 import (
+	"log/slog"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -79,6 +81,37 @@ func TestHiddenTableKeepsItsEntries(t *testing.T) {
 		env.RunPassWith(session)
 		return flushtest.QueryText(t, env.DB, "SELECT views FROM post WHERE id = 1") == "111"
 	})
+}
+
+// Two mappings spell the table's name differently. The second policy cancels each search, as its timeout would.
+func TestAbandonedSearchForAVisibleRowIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	views := flushtest.ViewIncrements("views:{id}")
+	views.NoRow = flush.NoRowDrop
+	hits := flush.Mapping{
+		Name: "hits", Keys: "hits:{id}", Source: flush.Strings, Take: true, Values: flushtest.Columns("id int64", "n int64"),
+		SQL: []string{"UPDATE public.post SET views = views + :n WHERE id = :id"},
+	}
+	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t), views, hits).CreatePosts()
+	useRole(t, env)
+	env.Exec("ALTER TABLE post ENABLE ROW LEVEL SECURITY", "CREATE POLICY p ON post USING (id = 1)")
+	var log strings.Builder
+	session := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }))
+	flushViewsOf := func(id string) {
+		env.Do("MSET", "views:"+id, 1, "hits:"+id, 1)
+		env.RunPassWith(session)
+	}
+	const warning = "whether row-level security hides"
+
+	flushViewsOf("1")
+	assert.Equal(t, strings.Count(log.String(), warning), 0, "the search has found a row")
+
+	env.Exec(`CREATE FUNCTION is_visible() RETURNS bool LANGUAGE plpgsql AS $$BEGIN
+		IF current_query() LIKE 'SELECT EXISTS (SELECT FROM %' THEN RAISE query_canceled; END IF; RETURN false; END$$`,
+		"ALTER POLICY p ON post USING (is_visible())")
+	flushViewsOf("2")
+	flushViewsOf("3")
+	assert.Equal(t, strings.Count(log.String(), warning), 1, log.String())
 }
 
 func TestHiddenOwnTablesAreNotMistakenForALoss(t *testing.T) {

@@ -73,6 +73,7 @@ func (w *writer) writeChunk(ctx context.Context, b *pendingBatch, next chunk) er
 		return w.recoverTransaction(ctx, b, tx)
 	}
 	w.recordCommit(b, tx)
+	w.warnOfUndecidedPolicies()
 	return nil
 }
 

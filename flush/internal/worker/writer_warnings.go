@@ -54,3 +54,15 @@ func (w *writer) warnOfSimilarFields(warnings []batch.Parking) {
 			"table", p.Table, "column", p.Column, "key", p.Name(), "reason", p.Reason)
 	}
 }
+
+// warnOfUndecidedPolicies warns once per table that the worker couldn't rule out being shut out of it.
+func (w *writer) warnOfUndecidedPolicies() {
+	if w.sink.SQL == nil {
+		return
+	}
+	const message = "can't tell whether row-level security hides all rows of a table, because the search for a visible " +
+		"row failed or took over a second; check that this role sees its rows, because updates of hidden rows can be discarded"
+	for _, table := range w.sink.SQL.Tables.UndecidedTables() {
+		w.job.WarnOnce(table, message, "table", table)
+	}
+}
