@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -54,10 +52,11 @@ type Settings struct {
 	Hidden []string // the names of those that may be loose, and that the server does not tell
 }
 
-// LimitsForRole returns the statements that give a user of PostgreSQL the limits of a session, also behind a pooler.
-func LimitsForRole(user string) (statements []string) {
+// LimitsForRole returns the statements that set the session timeouts on a PostgreSQL role, which also works behind a
+// pooler. They have a placeholder for the role, because the current one may also be the application's.
+func LimitsForRole() (statements []string) {
 	for _, name := range []string{"idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"} {
-		statements = append(statements, "ALTER ROLE "+pgx.Identifier{user}.Sanitize()+" SET "+name+" = "+postgresParams(usual)[name])
+		statements = append(statements, "ALTER ROLE YOUR_FLUSH_ROLE SET "+name+" = "+postgresParams(usual)[name])
 	}
 
 	return statements
