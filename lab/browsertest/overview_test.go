@@ -79,6 +79,14 @@ touch "$0.ran"; printf '\033[31m%%s\033[0m\033[2J\n' '%s'; exit 3`, htmlOutput))
 	waitForCount(t, tab, reportRow+" .strip .cross", 1)
 	waitUntil(t, tab, "the failed run still has the focus", `/^failed: started .*, duration /.test(document.activeElement.textContent)`)
 
+	for _, step := range []struct{ key, focus string }{
+		{key: kb.ArrowRight, focus: "ok: started"},
+		{key: kb.ArrowLeft, focus: "failed: started"},
+	} {
+		perform(t, tab, chromedp.KeyEvent(step.key))
+		waitUntil(t, tab, "the focus is on "+step.focus, fmt.Sprintf(`document.activeElement.textContent.startsWith(%q)`, step.focus))
+	}
+
 	perform(t, tab, chromedp.KeyEvent(kb.Enter))
 	waitUntil(t, tab, "the output is text, without its color codes",
 		fmt.Sprintf(`document.querySelector(".log").innerText.trim() === %q`, htmlOutput+`\x1b[2J`))

@@ -202,7 +202,7 @@ func TestDashboardIsAccessibleAndRefreshes(t *testing.T) {
 			"has enough contrast": hasEnoughContrast,
 			"labels each icon": `[...document.querySelectorAll("svg.mark")]
 				.every((mark) => mark.parentNode.innerText.trim())`,
-			"works by keyboard": `[...document.querySelectorAll("a, button, select, input, summary")]
+			"works by keyboard": `[...document.querySelectorAll("a:not(.strip a ~ a), button, select, input, summary")]
 				.every((e) => e.tabIndex >= 0)`,
 			"has one heading":      `document.querySelectorAll("h1").length === 1`,
 			"is read-only":         hasNoActions,

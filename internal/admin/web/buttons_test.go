@@ -24,9 +24,9 @@ func TestRetryButtonRetriesOnlyItsEntry(t *testing.T) {
 	s.parkEntry("orders", "3", `,"unlisted":500`)
 
 	_, readOnly := s.request(http.MethodGet, baseURL+"/flush/players")
-	assert.NotContains(t, readOnly, "<button>Retry")
+	assert.NotContains(t, readOnly, ">Retry")
 	page := s.open("/flush/players")
-	assert.Equal(t, strings.Count(page.body, "<button>Retry...<"), 1, "in-doubt entries and summaries get no button")
+	assert.Equal(t, strings.Count(page.body, `">Retry...<`), 1, "in-doubt entries and summaries get no button")
 
 	confirmation := page.press("Retry...", 1).requireText("orders entry 1", "1 parked entry may overwrite")
 	assert.Len(t, s.popRetries(), 0, "before the confirmation")

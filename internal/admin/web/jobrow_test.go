@@ -66,6 +66,34 @@ func TestRowsOfferOnlyWhatTheUserMayDo(t *testing.T) {
 	}
 }
 
+func TestStripIsOneTabStop(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	s.addJob("report", "every 1h0m0s")
+	for n := 1; n <= 4; n++ {
+		s.addRun("report", n, "ok")
+	}
+	s.storeOutput("report", "1000000 2000000 3000000") // the newest run has no link
+
+	body := s.open("/").body
+
+	assert.Contains(t, body, `run=3000000">`)
+	assert.Contains(t, body, `run=2000000" tabindex="-1">`)
+	assert.Contains(t, body, `run=1000000" tabindex="-1">`)
+}
+
+func TestRowButtonsNameTheirJob(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	s.addJob("report", "every 1h0m0s")
+	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
+
+	body := s.open("/").body
+
+	assert.Contains(t, body, `<button aria-label="Run now... nightly/report">Run now...</button>`)
+	assert.Contains(t, body, `<button aria-label="Pause... players">Pause...</button>`)
+}
+
 func TestCommandIsShownOnlyWithoutItsButton(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)

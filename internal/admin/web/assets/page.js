@@ -78,6 +78,14 @@ function scheduleRefresh() {
 	if (seconds > 0 && !document.hidden) timer = setTimeout(refresh, seconds * 1000);
 }
 
+// A strip of runs is one tab stop, so the arrow keys move between its links. They are listed from right to left.
+document.addEventListener("keydown", (event) => {
+	const step = { ArrowLeft: 1, ArrowRight: -1 }[event.key];
+	if (!step || event.altKey || event.metaKey || !event.target.matches(".strip a")) return;
+	event.preventDefault();
+	const links = [...event.target.parentNode.querySelectorAll("a")];
+	links[links.indexOf(event.target) + step]?.focus();
+});
 document.addEventListener("visibilitychange", () => {
 	if (!document.hidden && Number(choice.value) > 0) refresh();
 	else scheduleRefresh();
