@@ -14,8 +14,7 @@ const requirePassword = "LOCKKEEPER_REDIS_PASSWORD=${LOCKKEEPER_REDIS_PASSWORD:?
 func appWithFlags(t *testing.T, env, flags string) *App {
 	t.Helper()
 	a := NewApp(nil, io.Discard, nil, strings.Fields(env))
-	root := Program{}.rootCommand(a)
-	root.SetArgs(strings.Fields("version " + flags))
+	root := Program{}.rootCommand(a, strings.Fields("version "+flags))
 	require.NoError(t, root.Execute())
 	return a
 }

@@ -60,8 +60,7 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 		a.Clock = p.Clock
 	}
 
-	root := p.rootCommand(a)
-	root.SetArgs(args)
+	root := p.rootCommand(a, args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -74,4 +73,4 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 }
 
 // Command returns the command tree for inspection. It must not be executed.
-func (p Program) Command() *cobra.Command { return p.rootCommand(NewApp(nil, nil, nil, nil)) }
+func (p Program) Command() *cobra.Command { return p.rootCommand(NewApp(nil, nil, nil, nil), nil) }
