@@ -31,7 +31,9 @@ func InStatement(i int, err error) error {
 	if err == nil {
 		return nil
 	}
-	return setting.Place{Statement: i + 1}.Errorf("statement %d of sql: %w", i+1, err)
+	at := setting.PlaceOf(err)
+	at.Statement = i + 1
+	return at.Errorf("statement %d of sql: %w", i+1, err)
 }
 
 func parseStatement(syntax *Syntax, text string, names []string) (*Statement, error) {
@@ -112,7 +114,7 @@ func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
 	case t.Is(";"):
 		return errors.New("it has several statements: put each in its own list item")
 	case t.Kind == Param && !slices.Contains(names, t.paramName()):
-		return fmt.Errorf("there is no value for %s: %s", t.Text, offerNames(names))
+		return setting.Missing("values").Errorf("there is no value for %s: %s", t.Text, offerNames(names))
 	case s.isSelectInto(i):
 		return errors.New("SELECT with INTO creates a table or a file: use INSERT INTO ... SELECT")
 	case s.isOrRollback(i):
