@@ -62,3 +62,35 @@ func TestSampleMarksUnknownValues(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingRowsAreRecordedOnce(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		parked int
+		want   []string // newest first
+	}{
+		{name: "alone", want: []string{"OK", "ROWS MISSING"}},
+		{name: "behind parked keys", parked: 1, want: []string{"ROWS MISSING"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var r record
+			for i, isLosing := range []bool{false, true, true, false} {
+				status := withMissingRows()
+				status.Parked = tt.parked
+				if !isLosing {
+					status.Members[0].RowsMissing = nil
+				}
+
+				o := overviewOf(NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now))
+				r.updateStates(o, i == 0)
+			}
+
+			var events []string
+			for _, change := range r.changes {
+				events = append(events, change.event)
+				assert.Equal(t, change.Times, 1, change.Text)
+			}
+			assert.SliceEqual(t, events, tt.want)
+		})
+	}
+}

@@ -110,3 +110,15 @@ func TestDoubtDoesNotHideFailure(t *testing.T) {
 
 	assert.Equal(t, Strictness(true).Apply(failure, []State{{Name: StateUnmarked}}), failure)
 }
+
+func TestMissingRowsOutrankAPauseExceptInPipes(t *testing.T) {
+	status := withMissingRows()
+	status.Pauses = []flush.Pause{{By: "ann"}}
+	job := NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)
+
+	summary := overviewOf(job).Summary()
+
+	assert.Equal(t, summary[0].Name, StatePaused, "piped")
+	assert.Equal(t, ByUrgency(summary)[0].Name, StateRowsMissing)
+	assert.Equal(t, job.BriefStatus().Word, "rows missing")
+}

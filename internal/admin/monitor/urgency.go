@@ -14,6 +14,7 @@ const (
 	awaitsDecision
 	blocksWork // of a whole schedule or flush job
 	failsCheck // such as parked keys or a failed run, which don't hold up other work
+	losesData  // it fails no check, but unlike a pause, nobody asked for it
 	noteworthy
 	routine
 )
@@ -28,6 +29,8 @@ func (s State) urgency() urgency {
 		return blocksWork
 	case s.Fails:
 		return failsCheck
+	case s.Name == StateRowsMissing:
+		return losesData
 	case s.IsRoutine():
 		return routine
 	}

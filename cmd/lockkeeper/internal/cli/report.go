@@ -2,11 +2,11 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // promptRows is the room that the shell's prompt takes after a report.
@@ -17,7 +17,8 @@ type Report struct {
 	Layout
 	Lines []string
 
-	rows []placedRow
+	rows     []placedRow
+	statuses map[string]monitor.Status // by the line of a table that shows them
 }
 
 // A placedRow is a job's row in a report.
@@ -33,18 +34,27 @@ func (r *Report) Add(lines ...string) { r.Lines = append(r.Lines, lines...) }
 func (r *Report) addTable(jobs []JobRow, table [][]string) {
 	r.Add("")
 	r.Add(table[0]...)
+	if r.statuses == nil {
+		r.statuses = make(map[string]monitor.Status)
+	}
+
 	for i := range jobs {
 		r.rows = append(r.rows, placedRow{jobs[i], len(r.Lines)})
 		r.Add(table[i+1]...)
+		for _, line := range table[i+1] {
+			if indexOfCell(line, jobs[i].Status.Word) >= 0 {
+				r.statuses[line] = jobs[i].Status
+			}
+		}
 	}
 }
 
 // Print prints the report, which must start with the given states. On a terminal, a recap follows if the states scroll out
 // of view, or if the first is a halt, whose last recovery options discard data. name is the job or schedule that the
 // first state is about.
-func (r *Report) Print(w io.Writer, states []monitor.State, name string) error {
+func (r *Report) Print(s *Screen, states []monitor.State, name string) error {
 	if !r.IsTerminal() {
-		return PrintLines(w, r.Lines)
+		return PrintLines(s.Out, r.Lines)
 	}
 
 	var recap []string
@@ -53,16 +63,13 @@ func (r *Report) Print(w io.Writer, states []monitor.State, name string) error {
 		recap = r.recap(states, name)
 	}
 
-	if len(recap) == 0 {
-		return PrintLines(w, r.Lines)
+	lines := r.Fit(r.Lines...)
+	if len(recap) > 0 {
+		afterFirstState := r.Lines[len(states[0].Paragraph()):]
+		lines = slices.Concat(r.Fit(append(states[0].BeforeRecap(), afterFirstState...)...), []string{""}, recap)
 	}
 
-	afterFirstState := r.Lines[len(states[0].Paragraph()):]
-	if err := PrintLines(w, append(states[0].BeforeRecap(), afterFirstState...)); err != nil {
-		return err
-	}
-
-	_, err := fmt.Fprintf(w, "\n%s\n", strings.Join(recap, "\n"))
+	_, err := fmt.Fprintln(s.Out, strings.Join(s.paintStatuses(lines, states, r.statuses), "\n"))
 	return err
 }
 
@@ -83,6 +90,7 @@ func (r *Report) recap(states []monitor.State, name string) []string {
 
 // recapBelow is recap for a screen that starts at the given line. It has the first state with its fix, and one line for
 // each other state. Those lines take up at most a third of the screen, and end with a count if that isn't enough.
+// A verdict follows, unless the first state is OK or has recovery options, which makes it a verdict itself.
 func (r *Report) recapBelow(top int, states []monitor.State, name string) []string {
 	isShown := func(state monitor.State) bool {
 		return slices.ContainsFunc(r.rows, func(row placedRow) bool { return row.line >= top && row.shows(state) })
@@ -93,7 +101,12 @@ func (r *Report) recapBelow(top int, states []monitor.State, name string) []stri
 		lines = r.Fit(states[0].Recap(name)...)
 	}
 
-	freeRows := r.Height - promptRows - r.countRows(lines...)
+	var verdict []string
+	if states[0].Name != monitor.StateOK && states[0].Decision == nil {
+		verdict = []string{r.shorten(verdictOn(states))}
+	}
+
+	freeRows := r.Height - promptRows - r.countRows(lines...) - len(verdict)
 	maxRows := max(1, min(freeRows, r.Height/3))
 	others := slices.DeleteFunc(monitor.WithoutImplied(states[1:]), isShown)
 	listed := others
@@ -102,19 +115,47 @@ func (r *Report) recapBelow(top int, states []monitor.State, name string) []stri
 	}
 
 	for _, state := range listed {
-		line := state.Headline()
-		if !r.fits(line) {
-			line = cutEnd(line, r.Width-len("...")) + "..."
-		}
-
-		lines = append(lines, line)
+		lines = append(lines, r.shorten(state.Headline()))
 	}
 
 	if omitted := len(others) - len(listed); omitted > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more problems; see above", omitted))
 	}
 
-	return lines
+	return append(lines, verdict...)
+}
+
+// shorten truncates a line to the terminal's width.
+func (r *Report) shorten(line string) string {
+	if r.fits(line) {
+		return line
+	}
+
+	return cutEnd(line, r.Width-len("...")) + "..."
+}
+
+// verdictOn counts and names states, as in "verdict: 1 problem, 2 notices (RUN FAILED, JOB PAUSED)".
+func verdictOn(states []monitor.State) string {
+	var problems, notices int
+	var names []string
+	for _, state := range monitor.WithoutImplied(states) {
+		if state.Fails {
+			problems++
+		} else {
+			notices++
+		}
+
+		if !slices.Contains(names, state.Name) {
+			names = append(names, state.Name)
+		}
+	}
+
+	counts := text.Count(problems, "problem", "problems")
+	if notices > 0 {
+		counts += ", " + text.Count(notices, "notice", "notices")
+	}
+
+	return fmt.Sprintf("verdict: %s (%s)", counts, strings.Join(names, ", "))
 }
 
 // firstVisibleLine returns the index of the first line that stays on the screen, above the recap and the prompt.

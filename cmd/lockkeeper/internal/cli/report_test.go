@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,7 +32,7 @@ func TestRecapListsOrCountsEveryProblem(t *testing.T) {
 
 			lines := r.recap(states, "nightly")
 
-			assert.Equal(t, strings.Join(lines, "|"), "RUN FAILED: a. Fix it|"+tt.want)
+			assert.Equal(t, strings.Join(lines, "|"), "RUN FAILED: a. Fix it|"+tt.want+"|verdict: 0 problems, 4 noti...")
 		})
 	}
 }
@@ -48,7 +49,7 @@ func TestRecapOmitsProblemsThatVisibleRowsShow(t *testing.T) {
 		states []monitor.State
 		want   []string
 	}{
-		{name: "rows on the screen", states: []monitor.State{paused("j2"), paused("j9")}},
+		{name: "rows on the screen", states: []monitor.State{paused("j4"), paused("j9")}},
 		{name: "a row above the screen", states: []monitor.State{paused("j9"), paused("j1")}, want: []string{"JOB PAUSED: j1"}},
 		{name: "a state without a row", states: []monitor.State{clock, paused("j9")}, want: []string{"CLOCK IS WRONG: web-1"}},
 		{
@@ -77,7 +78,56 @@ func TestRecapOmitsProblemsThatVisibleRowsShow(t *testing.T) {
 			r := Report{Layout: Layout{Width: 80, Height: 9}} // j2 to j9, and the prompt
 			r.AddScheduledJobs(monitor.JobColumns(), jobs)
 
-			assert.SliceEqual(t, r.recap(tt.states, "nightly"), tt.want)
+			lines := r.recap(tt.states, "nightly")
+
+			isVerdict := func(line string) bool { return strings.HasPrefix(line, "verdict: ") }
+			assert.Equal(t, isVerdict(lines[len(lines)-1]), tt.states[0].Decision == nil, "ends with a verdict")
+			assert.SliceEqual(t, slices.DeleteFunc(lines, isVerdict), tt.want)
+		})
+	}
+}
+
+func TestReportColorsOnlyStatusWords(t *testing.T) {
+	states := []monitor.State{
+		{Name: monitor.StateFailed, Text: "export", Fails: true},
+		{Name: monitor.StateJobPaused, Text: "paused"},
+	}
+	jobs := []JobRow{
+		{Cells: []string{"export", "02:30", "5m", "-", "failed"}, Status: monitor.Status{Word: "failing", Mark: monitor.MarkBad}},
+		{Cells: []string{"paused", "paused", "-", "-", "not yet"}, Status: monitor.Status{Word: "paused", Mark: monitor.MarkNote}},
+		{Cells: []string{"OK", "02:30", "5m", "-", "OK"}, Status: monitor.Status{Word: "OK", Mark: monitor.MarkGood}},
+	}
+	render := func(l Layout, color bool) string {
+		var out strings.Builder
+		r := Report{Layout: l, Lines: l.States(states)}
+		r.AddScheduledJobs(monitor.JobColumns(), jobs)
+		assert.NoError(t, r.Print(&Screen{Out: &out, Color: color}, states, "nightly"))
+		return out.String()
+	}
+
+	for _, tt := range []struct {
+		name  string
+		width int
+		want  []string
+	}{
+		{name: "table", width: 80, want: []string{
+			"\x1b[31mRUN FAILED\x1b[0m: export\n",
+			"\x1b[33mJOB PAUSED\x1b[0m: paused\n",
+			"\nexport  \x1b[31mfailing\x1b[0m  02:30 ",
+			"\npaused  \x1b[33mpaused\x1b[0m   paused ",
+			"\nOK      \x1b[32mOK\x1b[0m       02:30 ",
+		}},
+		{name: "records", width: 20, want: []string{"  \x1b[31mfailing\x1b[0m\n"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			terminal := Layout{Width: tt.width, Height: 50}
+
+			colored := render(terminal, true)
+
+			for _, want := range tt.want {
+				assert.Contains(t, colored, want)
+			}
+			assert.Equal(t, monitor.StripColors(colored), render(terminal, false))
 		})
 	}
 }

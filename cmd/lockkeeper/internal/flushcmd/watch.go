@@ -64,7 +64,7 @@ func showStatus(a *cli.App, s *cli.Screen, status *jobStatus, asJSON bool) error
 	}
 
 	if s.Live {
-		s.DrawWrapped(lines)
+		s.DrawWrapped(lines, status.Summary()...)
 		return nil
 	}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/admin/web"
@@ -59,7 +60,7 @@ func TestBannerRowAndTerminalAgreeForEveryState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			page := httptest.NewRecorder()
 			web.HomePageOf(c, o)(page, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
-			screen := clitest.Render(t, func(w io.Writer) error { return printOverview(t.Context(), w, c, o) })
+			screen := clitest.Render(t, func(w io.Writer) error { return printOverview(t.Context(), &cli.Screen{Out: w}, c, o) })
 
 			banner := find(t, pageBanner, page.Body.String())
 			word := find(t, pageRow, page.Body.String())
