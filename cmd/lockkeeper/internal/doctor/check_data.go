@@ -248,5 +248,6 @@ func checkAppendFsync(appendfsync, risk string) []Finding {
 		What:  "a host crash can lose the last second or two of writes (appendfsync everysec)",
 		Why:   risk,
 		Fix:   acceptEverysec,
+		short: "a host crash can lose the last second or two of writes",
 	}}
 }

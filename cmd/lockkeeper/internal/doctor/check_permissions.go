@@ -29,6 +29,7 @@ func checkPermissions(f *Facts) []Finding {
 			What:  fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
 			Why:   "an attacker who compromises a program that connects as this user gains the same permissions",
 			Fix:   "create a dedicated user for Lockkeeper; see docs/operations/redis-acl.md",
+			short: "the Redis user has more permissions than Lockkeeper needs",
 		}}
 	}
 

@@ -83,5 +83,6 @@ func checkEncryption(f *Facts) []Finding {
 		What:  "the connection is not encrypted",
 		Why:   "anyone who can intercept the traffic can read the password, and read or modify the data",
 		Fix:   "on an untrusted network, enable TLS on the server (tls-port) and connect with rediss://",
+		short: "the connection to Redis is not encrypted",
 	}}
 }

@@ -202,6 +202,7 @@ func checkSettings(f *Facts) []Finding {
 			Why: whyDenied,
 			Fix: "run doctor once as an administrator, or check the settings of your managed service. " +
 				"Don't grant CONFIG GET to this user, because it reveals the server's passwords",
+			short: "CONFIG was denied, so some settings were not checked",
 		})
 	}
 

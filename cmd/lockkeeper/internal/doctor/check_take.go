@@ -106,6 +106,7 @@ func (f *Facts) takePersistence() []Finding {
 			What:  "a host crash can restore entries that were just written to the database",
 			Why:   halts,
 			Fix:   acceptEverysec,
+			short: "a host crash can restore entries that were just flushed",
 		}}
 	case f.Info["aof_enabled"] != "0":
 		return nil

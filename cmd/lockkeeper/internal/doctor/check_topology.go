@@ -13,6 +13,7 @@ func checkTopology(f *Facts) []Finding {
 		"so after a failover a second process can acquire a lock that is still held. " +
 		"The first holder detects the loss at its next renewal, within a third of the TTL. " +
 		"Until then, only a fencing token check stops its writes"
+	const failoverLosesLocks = "a failover can lose a lock, so check fencing tokens"
 	const fix = checkTheFence + ", or use a service that preserves all writes during a failover"
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
 	if !f.Info.listsReplicas() {
@@ -33,7 +34,8 @@ func checkTopology(f *Facts) []Finding {
 				cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
 			Why: planned + "After a crash, a replica that never received a lock can still be " +
 				"promoted, and only a fencing token check stops the first holder's writes",
-			Fix: fix,
+			Fix:   fix,
+			short: failoverLosesLocks,
 		}}
 	case cli.Cluster:
 		return []Finding{{
@@ -41,6 +43,7 @@ func checkTopology(f *Facts) []Finding {
 			What:  "Redis Cluster: each lock is stored on one primary",
 			Why:   why,
 			Fix:   fix,
+			short: failoverLosesLocks,
 		}}
 	}
 

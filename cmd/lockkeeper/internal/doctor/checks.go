@@ -181,6 +181,7 @@ func runOnAll(check func(*Facts) []Finding, all []*Facts) []Finding {
 	for i := range problems {
 		if at := where[fmt.Sprint(problems[i])]; len(at) < len(all) {
 			problems[i].What = strings.Join(at, ", ") + ": " + problems[i].What
+			problems[i].short = "" // servers that differ aren't routine
 		}
 	}
 

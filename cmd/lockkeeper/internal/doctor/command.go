@@ -18,6 +18,7 @@ type doctorFlags struct {
 	schedule bool
 	json     bool
 	strict   bool
+	verbose  bool
 	ignore   []string
 
 	hasPasswordInFlag bool // see Facts.HasPasswordInFlag
@@ -66,6 +67,7 @@ lockkeeper status --check. For the warning codes, see docs/reference/doctor.md.`
 	c.Flags().BoolVar(&f.schedule, "schedule", false, "also check the permissions that schedulers need")
 	c.Flags().BoolVar(&f.strict, "strict", false, "exit with 1 on warnings too")
 	c.Flags().StringSliceVar(&f.ignore, "ignore", nil, "accept the warning with this `code`; can be repeated")
+	c.Flags().BoolVar(&f.verbose, "verbose", false, "on a terminal, explain every note and list the passed checks")
 	cli.AddJSONFlag(c, &f.json)
 	return c
 }
@@ -106,6 +108,7 @@ func run(a *cli.App, c *cobra.Command, flags doctorFlags) error {
 
 	report := Diagnose(facts...)
 	report.isStrict = flags.strict
+	report.isVerbose = flags.verbose
 	report.accept(ignored)
 	if err := printReport(a, report, flags.json); err != nil {
 		return err

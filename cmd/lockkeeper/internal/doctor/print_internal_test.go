@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -104,6 +105,86 @@ func TestVerdictSaysThatTheHealthCheckFails(t *testing.T) {
 			tt.setup(facts)
 
 			assert.Contains(t, Diagnose(facts).verdict(), "the health check fails")
+		})
+	}
+}
+
+func printed(t *testing.T, r *Report, screen cli.Layout) string {
+	t.Helper()
+	var out strings.Builder
+	require.NoError(t, r.Print(&out, screen, false))
+	return out.String()
+}
+
+func TestTerminalAbridgesRoutineNotes(t *testing.T) {
+	t.Parallel()
+	terminal, pipe := cli.Layout{Width: 80, Height: 24}, cli.Layout{Width: 80}
+	for _, tt := range []struct {
+		name  string
+		setup func(*Facts)
+		want  string
+	}{
+		{
+			name:  "fsync",
+			setup: func(f *Facts) { f.Config["appendfsync"] = "everysec" },
+			want:  "persistence: a host crash can lose the last second or two of writes",
+		},
+		{
+			name:  "hidden settings",
+			setup: func(f *Facts) { f.Config = nil },
+			want:  "settings: CONFIG was denied, so some settings were not checked",
+		},
+		{
+			name:  "no TLS",
+			setup: func(f *Facts) { f.Network = Network{} },
+			want:  "encryption: the connection to Redis is not encrypted",
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			facts := healthy()
+			tt.setup(facts)
+			r := Diagnose(facts)
+
+			abridged := printed(t, r, terminal)
+			full := printed(t, r, pipe)
+			r.isVerbose = true
+			verbose := printed(t, r, terminal)
+
+			assert.Contains(t, abridged, "\nnote     "+tt.want+"\nok       ")
+			assert.Contains(t, abridged, " checks passed; for the full report, add --verbose\nverdict")
+			assert.Contains(t, full, "\n  why    ")
+			assert.Equal(t, verbose, full)
+		})
+	}
+}
+
+func TestNoteAboutSomeServersIsNotAbridged(t *testing.T) {
+	t.Parallel()
+	differing := healthy()
+	differing.Server = "10.0.0.9:6379"
+	differing.Config["appendfsync"] = "everysec"
+
+	screen := printed(t, Diagnose(healthy(), differing), cli.Layout{Width: 80, Height: 24})
+
+	assert.Contains(t, screen, "persistence: 10.0.0.9:6379: a host crash")
+}
+
+func TestNotesAboutTheJobComeFirst(t *testing.T) {
+	t.Parallel()
+	r := &Report{Verdict: Warning, Findings: []Finding{
+		{Check: "clock", Level: Warning, What: "#1"},
+		{Check: "job", Level: Warning, What: "#2"},
+		{Check: "persistence", Level: Note, What: "#6", short: "#6"},
+		{Check: "replicas", Level: Note, What: "#5"},
+		{Check: "job", Level: Note, What: "#4", short: "#4"},
+		{Check: "standby", Level: Note, What: "#3"},
+	}}
+
+	for name, screen := range map[string]cli.Layout{"terminal": {Width: 80, Height: 24}, "pipe": {Width: 80}} {
+		t.Run(name, func(t *testing.T) {
+			order := regexp.MustCompile(`#\d`).FindAllString(printed(t, r, screen), -1)
+
+			assert.Equal(t, strings.Join(order, " "), "#1 #2 #3 #4 #5 #6")
 		})
 	}
 }

@@ -36,6 +36,7 @@ type Finding struct {
 	IsAccepted bool `json:"accepted,omitempty"` // --ignore has turned this warning into a note
 
 	brief            string // printed after the name of a passing check in the text report
+	short            string // set on a note that most correct setups get: a sentence that replaces it on a terminal
 	failsHealthCheck bool   // it repeats a state for which status --check fails
 
 	mapping  string   // the flush mapping that it is about, if any
@@ -53,6 +54,7 @@ type Report struct {
 	At       time.Time `json:"at"`
 
 	isStrict   bool   // warnings fail the command too
+	isVerbose  bool   // a terminal gets the full report too
 	unverified Sample // see FlushJob.listUnverified
 }
 
