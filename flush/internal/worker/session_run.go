@@ -33,12 +33,16 @@ func (s *Session) Run(ctx, work context.Context) error {
 	s.isPaced = true
 
 	var failures failureStreak
+	var blocked lockStreak
 	halted := false
 	for {
 		began := time.Now()
 		_, passErr := s.pass(ctx, work, stopAfter(maxPassTime))
 		s.reporter.RecordPass(passErr)
 		s.reporter.RecordHeld(s.parents.Held())
+		hasLockedRows := passErr == nil && s.writer.hasLockedRows(s.consumer)
+		s.reporter.RecordLockedRows(hasLockedRows)
+		blocked.update(s.job.Log, hasLockedRows, s.total)
 		halted = s.guard.LogHalt(halted, passErr) // logs only when a halt begins or ends
 
 		var delay time.Duration
@@ -164,4 +168,26 @@ func (f *failureStreak) end(log *slog.Logger) {
 		log.Info("passes succeed again", "after", time.Since(f.since).Round(time.Millisecond))
 	}
 	*f = failureStreak{}
+}
+
+// logBlockedAfter is how long locked rows must prevent all writes before the worker logs it.
+const logBlockedAfter = 10 * time.Second
+
+// A lockStreak tracks consecutive passes that leave changes for locked rows, so that a blocked job is logged only once.
+// A job that writes other rows meanwhile isn't logged, because a busy application always has some rows locked.
+type lockStreak struct {
+	idleSince time.Time // when the streak began, or a pass last wrote a row
+	isLogged  bool
+}
+
+func (l *lockStreak) update(log *slog.Logger, hasLockedRows bool, pass Stats) {
+	switch {
+	case !hasLockedRows:
+		*l = lockStreak{}
+	case l.idleSince.IsZero() || pass.Upserts+pass.Deletes > 0:
+		l.idleSince = time.Now()
+	case !l.isLogged && time.Since(l.idleSince) >= logBlockedAfter:
+		l.isLogged = true
+		log.Warn("changes are waiting for locked rows; look for a long transaction in the database")
+	}
 }

@@ -36,6 +36,10 @@ func TestLockedRowDelaysOnlyItself(t *testing.T) {
 				env.WaitForStatus("the row counts as a backlog", func(s flush.Status) bool {
 					return s.Busy+s.Dirty > 0 && s.Oldest > 0
 				})
+				reportsLocks := func(s flush.Status) bool {
+					return slices.ContainsFunc(s.Members, func(m flush.Member) bool { return m.RowsLocked })
+				}
+				env.WaitForStatus("the worker reports the cause", reportsLocks)
 				status := env.ReadStatus()
 				assert.Equal(t, status.Parked, 0)
 				assert.Len(t, status.Pauses, 0)
@@ -48,6 +52,7 @@ func TestLockedRowDelaysOnlyItself(t *testing.T) {
 					env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
 				}
 				env.AssertRows(flushtest.SelectCounts, fmt.Sprintf("%d;%[1]d;%[1]d", tt.Want))
+				env.WaitForStatus("the cause is gone", func(s flush.Status) bool { return !reportsLocks(s) })
 			}, tt.Mapping)
 		})
 	}
