@@ -33,8 +33,8 @@ Break a lock only if its holder is hung. The old holder notices at its next rene
 of its TTL. Until then, it may keep working alongside the new holder, and only a database that
 checks fencing tokens will reject its writes.
 
-break never deletes a Redis key set by another program, even with --foreign. Instead, it prints the
-commands to inspect and delete the key.`,
+break never deletes a Redis key set by another program, even with --foreign. Instead, it prints a
+command to inspect the key.`,
 		Example: `  lockkeeper show nightly-report
   lockkeeper break nightly-report --fence 1797487834173525
   lockkeeper break exports --all     # prints the command that removes all holders`,

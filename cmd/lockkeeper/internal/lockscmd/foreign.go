@@ -81,7 +81,8 @@ func (c *console) refuseForeignBreak(ctx context.Context, key string) error {
 	return fmt.Errorf("nothing was broken: %s is a Lockkeeper lock; omit --%s and use the lock name without its prefix", text.QuoteName(key), foreignFlag)
 }
 
-// foreignHolder returns the error for another program's key, with commands to inspect and delete it.
+// foreignHolder returns the error for another program's key, with a command to inspect it. It prints no DEL,
+// because the key can be the application's data.
 func (c *console) foreignHolder(ctx context.Context, r *operate.Refusal) error {
 	left := "has no TTL and never expires"
 	if r.Lock.Left >= 0 {
@@ -97,6 +98,6 @@ func (c *console) foreignHolder(ctx context.Context, r *operate.Refusal) error {
 		purpose = "To inspect it"
 	}
 
-	return fmt.Errorf("%w, which %s. %s: %s; if the key is not needed: %s",
-		r, left, purpose, c.Server.CLILine(c.foreign.ReadCommand(ctx, key)...), c.Server.CLILine("DEL", key))
+	return fmt.Errorf("%w, which %s. %s: %s; it may be data or a lock in use, so delete it only if no program needs it",
+		r, left, purpose, c.Server.CLILine(c.foreign.ReadCommand(ctx, key)...))
 }

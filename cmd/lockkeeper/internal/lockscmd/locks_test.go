@@ -362,7 +362,7 @@ func TestBreak(t *testing.T) {
 	redisCLI := "redis-cli -h 127.0.0.1 -p " + strconv.Itoa(f.server.Port())
 	advice := `its key, which has no TTL and never expires. ` +
 		`To identify the program: ` + redisCLI + ` GET 'lockkeeper:it'\''s'; ` +
-		`if the key is not needed: ` + redisCLI + ` DEL 'lockkeeper:it'\''s'`
+		"it may be data or a lock in use, so delete it only if no program needs it\n"
 	f.run("break", "it's", "--fence", "5").Assert(t, cli.ExitFailed, "", advice)
 	assert.Equal(t, f.rdb.Get(clitest.Context(t), "lockkeeper:it's").Val(), "x", "a foreign key was deleted")
 }
