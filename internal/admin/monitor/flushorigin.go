@@ -46,8 +46,7 @@ var goEquivalents = map[string]string{
 	"load --prefer database":           "engine.Load(ctx, nil, flush.LoadOptions{Prefer: flush.PreferDatabase})",
 	"load --prefer redis":              "engine.Load(ctx, nil, flush.LoadOptions{Prefer: flush.PreferRedis})",
 	"load --table TABLE":               "engine.Load(ctx, nil, flush.LoadOptions{Table: table})",
-
-	"verify --repair --deletes 100% --table": "engine.Verify(ctx, nil, flush.VerifyOptions{Repair: true, Deletes: 1, Table: %q})",
+	"verify --table":                   "engine.Verify(ctx, nil, flush.VerifyOptions{Table: %q})",
 }
 
 // isFlushByName reports whether o is from FlushOnRedis.

@@ -55,7 +55,7 @@ func TestGoJobIsNotReferredToAConfigFile(t *testing.T) {
 		"other database":  {status: trouble("other_database"), want: "Config.AdoptDatabase"},
 		"dropped tables":  {status: trouble("dropped_tables"), want: "flush.Open with Config.AdoptDatabase"},
 		"remade tables":   {status: trouble("remade_tables"), want: "Config.AdoptDatabase"},
-		"refused scan":    {status: scan(flush.ScanResult{Table: "t", Refused: true}), want: `Deletes: 1, Table: "t"`},
+		"refused scan":    {status: scan(flush.ScanResult{Table: "t", Refused: true}), want: `VerifyOptions{Table: "t"}`},
 		"nothing fits":    {status: scan(flush.ScanResult{Table: "t", NothingFits: true}), want: "engine.Plan("},
 		"changed meaning": {status: flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, ChangesMeaning: true}}}, want: "PreviewPauses"},
 		"missing table":   {status: flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, Retries: true}}}, want: "SQL.Migrate"},

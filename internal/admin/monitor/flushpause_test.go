@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -12,7 +13,36 @@ func TestHiddenTableGetsAdviceToAddPolicy(t *testing.T) {
 
 	state := flushWithStatus(flush.Status{Pauses: []flush.Pause{pause}}).States[0]
 
-	assert.Equal(t, state.Do.String(), "add the policy named in the error")
+	assert.Equal(t, state.Do.String(), "make sure that only the flush uses the role, then add the policy named in the error")
+}
+
+func TestResumingStatesItsCostIfAMappingMayWait(t *testing.T) {
+	workerWith := func(after map[string][]string) []flush.Member {
+		return []flush.Member{{ID: "web-1/12", Epoch: 1, After: after}}
+	}
+	for _, tt := range []struct {
+		name     string
+		members  []flush.Member
+		wantCost bool
+	}{
+		{name: "a mapping comes after it", members: workerWith(map[string][]string{"patches": {"entries"}}), wantCost: true},
+		{name: "no worker reports the order", wantCost: true},
+		{name: "no order", members: workerWith(nil)},
+		{name: "it comes after another", members: workerWith(map[string][]string{"entries": {"users"}})},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			status := flush.Status{Epoch: 1, Members: tt.members, Pauses: []flush.Pause{{Table: "entries", Auto: true}}}
+
+			choices := flushWithStatus(status).StateNamed(StateMapping).Decision.Choices
+
+			restart, resume := choices[0].Cost, choices[1].Cost
+			for _, cost := range []string{restart, resume} {
+				assert.Equal(t, strings.Contains(cost, "discards its waiting changes"), tt.wantCost, cost)
+				assert.Equal(t, strings.Contains(cost, "discards nothing"), !tt.wantCost, cost)
+			}
+			assert.Equal(t, strings.Contains(resume, "can overwrite newer values"), tt.wantCost, resume)
+		})
+	}
 }
 
 func TestMissingColumnGetsNoAdviceToMigrate(t *testing.T) {

@@ -33,8 +33,8 @@ func TestDrainFailsIfScanRefusedDeletes(t *testing.T) {
 	env := newEnvWithMappings(t, mapping)
 	env.Server.Do(t, "MSET", "n:0", "v", "n:1", "v", "n:2", "v", "n:3", "v")
 	const refusal = "3 of 4 keys for table n disappeared between scans, so no rows were deleted; restore the keys, " +
-		"or if they were deleted on purpose and flush verify lists only obsolete rows, delete those: " +
-		"lockkeeper flush verify --repair --deletes 100% --table n -f "
+		"or if they were deleted on purpose, review the rows without a key; adding --repair --deletes 100% " +
+		"permanently deletes all of them, including rows that never had a key: lockkeeper flush verify --table n -f "
 	startWorkerAndAwaitScan(t, env)
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 

@@ -85,6 +85,7 @@ func TestStatusExplainsEachState(t *testing.T) {
 		{name: "a mapping has paused itself", change: autoPause("migration"),
 			want: "MAPPING PAUSED: table tag was paused by ana 5m0s ago: " +
 				"migration (the worker retries automatically); " +
+				"restore any table that was dropped by mistake, then " +
 				"check the tables against the config file: lockkeeper flush migrate -f p.yaml"},
 		{name: "a trigger lacks a privilege",
 			change: autoPause("permission denied for table audit (SQLSTATE 42501)"),
