@@ -62,8 +62,8 @@ func (f *Facts) checkSlowFailover(d detector, timeout time.Duration) []Finding {
 
 	fix := f.adviseTTL(d, timeout)
 	if timeout > usualTimeout {
-		fix += fmt.Sprintf(". If a stall of %s may cause a failover, which loses writes of every application, "+
-			"a TTL of %s is enough: lower %s to %d last",
+		fix += fmt.Sprintf(". If you accept that a stall of %s can cause a failover, which loses writes of every "+
+			"application, you can instead use a TTL of %s and then lower %s to %d",
 			usualTimeout, formatSeconds(d.neededTTL(usualTimeout)), d.setting, usualTimeout.Milliseconds())
 	}
 
