@@ -62,7 +62,7 @@ func (in *inspector) inspectFlushJob(ctx context.Context) *FlushJob {
 	}
 
 	job.StatusErr = in.withObserver(ctx, j.TTL, func(locks *lockkeeper.Client) error {
-		lock, err := locks.Inspect(ctx, flush.LockName(j.Job))
+		lock, err := locks.Queue(ctx, flush.LockName(j.Job), 0)
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,8 @@ func (in *inspector) inspectFlushJob(ctx context.Context) *FlushJob {
 			return err
 		}
 
-		job.Status = monitor.NewFlush(j.Origin(), j.Job, status, lock, time.Now())
+		job.Status = monitor.NewFlush(j.Origin(), j.Job, status, lock.State, time.Now())
+		job.Status.SetRedisTime(lock.At)
 		return nil
 	})
 	job.Findings, job.FindingsErr = engine.Diagnose(ctx)
