@@ -60,7 +60,7 @@ func TestWaitingAndOneOffJobs(t *testing.T) {
 
 func TestStallAdviceDependsOnTheClocks(t *testing.T) {
 	now := time.Date(2027, 3, 1, 12, 0, 0, 0, time.UTC)
-	job := schedule.JobStatus{Name: "report"}
+	job := schedule.JobStatus{Name: "report", Due: now}
 	schedulerules.FactsOf(&job).StalledUntil = now.Add(8 * time.Hour)
 
 	for _, tt := range []struct {
@@ -79,6 +79,7 @@ func TestStallAdviceDependsOnTheClocks(t *testing.T) {
 
 			assert.Equal(t, s.State, StateStalled)
 			assert.False(t, s.CheckJob("report").OK)
+			assert.NotContains(t, strings.Join(StateLines(s.States), "\n"), StateLate, "the stall explains why the job is late")
 			assert.Equal(t, s.States[0].Do.Command, tt.wantCommand)
 		})
 	}
