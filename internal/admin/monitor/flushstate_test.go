@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -199,6 +200,21 @@ func TestOverviewToleratesLagIfIntervalIsUnknown(t *testing.T) {
 
 	assert.True(t, overviewOf(job).Check().OK, "the lag may be within the unknown interval")
 	assert.False(t, job.Health().OK, "the job's own check keeps its limit of one minute")
+}
+
+// During a retry, the keys of locked rows are back in the dirty set, so only the worker's report has the cause.
+func TestLagNamesLockedRowsAsItsCause(t *testing.T) {
+	for name, rowsLocked := range map[string]bool{"locked rows": true, "another cause or an older worker": false} {
+		t.Run(name, func(t *testing.T) {
+			worker := flush.Member{Epoch: 1, Ready: true, RowsLocked: rowsLocked}
+			status := flush.Status{Epoch: 1, Dirty: 20, Oldest: time.Hour, Members: []flush.Member{worker}}
+
+			job := NewFlush(Origin{}, "orders", status, lockkeeper.State{Held: true}, now)
+
+			assert.Equal(t, job.State, StateBehind)
+			assert.Equal(t, strings.Contains(job.States[0].Text, "waiting for locked rows"), rowsLocked)
+		})
+	}
 }
 
 func TestWaitingOrphanDoesNotHideOverdueScan(t *testing.T) {
