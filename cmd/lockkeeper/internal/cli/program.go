@@ -16,6 +16,8 @@ import (
 type Program struct {
 	Sections []Section
 	Clock    func() time.Time // wall clock for scheduling jobs; defaults to time.Now
+
+	stopOnQuit func() // set by Main; see App.StopOnQuit
 }
 
 // A Section groups commands under a heading in the help. Hidden commands need no title.
@@ -38,10 +40,29 @@ func (p Program) Main() int {
 	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	ctx, shutDown := context.WithCancel(ctx)
+	defer shutDown()
+
 	// A second signal terminates the process immediately. Ignore repeats within the first second, because supervisors
 	// and shells signal both the process and its group.
 	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
+	p.stopOnQuit = func() {
+		quit, stopHandlingQuit := signal.NotifyContext(ctx, syscall.SIGQUIT)
+		context.AfterFunc(quit, func() {
+			shutDown()
+			time.AfterFunc(time.Second, stopHandlingQuit)
+		})
+	}
+
 	return p.Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ())
+}
+
+// StopOnQuit makes SIGQUIT cancel the command's context, as SIGTERM does. As a second signal, it still dumps the
+// goroutines. Services call it, because containers based on PHP-FPM or nginx are stopped with SIGQUIT.
+func (a *App) StopOnQuit() {
+	if a.stopOnQuit != nil {
+		a.stopOnQuit()
+	}
 }
 
 // SurviveClosedPipes keeps the process running after the reader of its standard output or error has exited. Writes
@@ -56,6 +77,7 @@ func SurviveClosedPipes() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPI
 // must be safe for concurrent use, as files are.
 func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, environ []string) int {
 	a := NewApp(stdin, stdout, stderr, environ)
+	a.stopOnQuit = p.stopOnQuit
 	if p.Clock != nil {
 		a.Clock = p.Clock
 	}

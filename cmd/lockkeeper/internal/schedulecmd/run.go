@@ -34,9 +34,9 @@ processes are terminated half a second later, and reported in the history and in
 To let them finish, make the command wait for them. Processes started with setsid keep running
 without the lock, as do the background processes of a crontab entry.
 
-On SIGINT, SIGTERM or SIGHUP, the scheduler stops starting runs. Running commands receive SIGTERM,
-followed by SIGKILL after their grace period. Use --finish to give them time to complete first.
-Other schedulers take over immediately, and rerun interrupted leader jobs.
+On SIGINT, SIGTERM, SIGQUIT or SIGHUP, the scheduler stops starting runs. Running commands receive
+SIGTERM, followed by SIGKILL after their grace period. Use --finish to give them time to complete
+first. Other schedulers take over immediately, and rerun interrupted leader jobs.
 
 While Redis is unreachable, no runs start, and running commands are terminated before another
 host can take over their jobs.
@@ -58,6 +58,7 @@ func runCommand(a *cli.App) *cobra.Command {
   lockkeeper schedule run -f nightly.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cli.SurviveClosedPipes()
+			a.StopOnQuit()
 			if o.finish < 0 {
 				return cli.Usagef("--finish %s: must not be negative", o.finish)
 			}
