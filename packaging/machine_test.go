@@ -105,6 +105,9 @@ func newMachine(t *testing.T) *machine {
 	m.database = database
 
 	m.writeScript(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
+
+	// The reader has no crontab, whoever runs the tests.
+	m.writeScript(filepath.Join(bin, "crontab"), "exit 1")
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
 		require.NoError(t, os.MkdirAll(m.localize.Replace(folder), 0o755))
 	}
