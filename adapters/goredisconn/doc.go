@@ -46,6 +46,10 @@
 // When the address points to a new server or a cluster promotes a new primary, the Conn makes go-redis
 // reconnect to it. The Pub/Sub subscription moves too.
 //
+// If a single address replies as a replica, the Conn tests it on a separate connection, at most twice a
+// second. Once new connections reach a primary, the pool replaces its old ones as they become free,
+// without failing a command. The test uses Options.Dialer, but no hooks.
+//
 // With Sentinel, set the timeouts below, because a failed host may also be running the Sentinel that
 // go-redis uses. go-redis spends up to ReadTimeout finding another Sentinel. DialTimeout must be longer
 // than that, or the search restarts.

@@ -72,6 +72,7 @@ func (c *Conn) execPipeline(ctx context.Context, pipe redis.Pipeliner, key strin
 		check.Stop()
 	}
 
+	c.checkSwitchover(ctx, key, replyError(err))
 	return err
 }
 

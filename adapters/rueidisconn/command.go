@@ -21,9 +21,14 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		cmds[i] = c.client.B().Arbitrary(command.Head...).Keys(command.Key).Args(command.Tail...).Build()
 	}
 
+	doMulti := c.client.DoMulti
+	if c.fallback.isOpen() {
+		doMulti = c.fallback.doMulti
+	}
+
 	var results []rueidis.RedisResult
 	err := script.RunOrAbandon(ctx, func() error {
-		results = c.client.DoMulti(ctx, cmds...)
+		results = doMulti(ctx, cmds...)
 		for _, result := range results {
 			if err := result.NonRedisError(); err != nil {
 				return err

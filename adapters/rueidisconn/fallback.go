@@ -2,6 +2,7 @@ package rueidisconn
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -75,6 +76,25 @@ func (f *fallbackConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.Re
 	return result
 }
 
+// doMulti runs a pipeline on the current connection.
+func (f *fallbackConn) doMulti(ctx context.Context, cmds ...rueidis.Completed) []rueidis.RedisResult {
+	conn := f.current.Load()
+	if conn == nil {
+		return f.client.DoMulti(ctx, cmds...)
+	}
+
+	conn.users.Add(1)
+	defer conn.release()
+
+	conn.wasUsed.Store(true)
+	results := conn.DoMulti(ctx, cmds...)
+	if slices.ContainsFunc(results, needsReconnect) && ctx.Err() == nil {
+		f.giveUp(conn)
+	}
+
+	return results
+}
+
 // closeIfIdle closes a connection that has not been used for a while. Otherwise it would stay open if the
 // application closes only its client.
 func (f *fallbackConn) closeIfIdle(conn *dedicated) {
@@ -100,5 +120,5 @@ func (c *Conn) CloseIdleConnections() {
 // needsReconnect reports whether the connection has failed or points to a replica.
 func needsReconnect(result rueidis.RedisResult) bool {
 	reply, isReply := rueidis.IsRedisErr(result.Error())
-	return result.NonRedisError() != nil || isReply && script.IsReadOnly(reply.Error())
+	return result.NonRedisError() != nil || isReply && script.IsFromReplica(reply.Error())
 }

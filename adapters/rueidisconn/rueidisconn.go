@@ -28,6 +28,8 @@ type Conn struct {
 	finder   script.Finder
 	fallback *fallbackConn // nil for clients with more than one address
 
+	switchover *script.Switchover // nil for clients with more than one address
+
 	breaker     *breaker.Breaker // for a single server, or a cluster whose slots are not yet known
 	breakers    breaker.Set      // one per cluster primary
 	slots       atomic.Pointer[[]script.SlotRange]
@@ -59,6 +61,7 @@ func New(client rueidis.Client) *Conn {
 	switch client.Mode() {
 	case rueidis.ClientModeStandalone:
 		c.fallback = &fallbackConn{client: client}
+		c.switchover = c.newSwitchover()
 		described.Ping, described.Bypass = c.pingOnNewConnection, c.bypassSharedConnections
 	case rueidis.ClientModeCluster:
 		// Each lookup goes to a random node. One that picks the unresponsive node blocks for ClientOption.Dialer.Timeout, and
@@ -129,6 +132,7 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 		return nil, fmt.Errorf("%w: %w", err, script.ErrClientClosed)
 	}
 
+	c.switchover.Check(ctx, err)
 	c.finder.Record(r.key, err)
 	return value, err
 }

@@ -83,6 +83,7 @@ func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind breaker
 	}
 
 	err := c.prepareFallback(ctx, key)
+	c.switchover.Check(ctx, err)
 	newConnectionWorks := breaker.IsHealthy(err) && !failedToConnect(err) // WRONGPASS is a reply, but the connection is unusable
 	sharedOnesFail := c.breaker.Failure() != nil
 	if newConnectionWorks && sharedOnesFail {

@@ -38,6 +38,10 @@
 // it. The Pub/Sub subscription moves too. With Sentinel, use [ForSentinel] to set the required
 // timeouts.
 //
+// After a switchover behind a single address, the Conn closes the idle connections to the old primary in
+// the pool for blocking commands. Through a wrapper of the client, it closes them only one at a time,
+// and many can cost a lease. Pass New the unwrapped client, or set ClientOption.BlockingPoolCleanup.
+//
 // # Timeouts
 //
 // A call returns by its context's deadline; see [New] for an exception. Deadlines also reduce latency:

@@ -4,6 +4,7 @@ package valkeyconn
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -77,6 +78,25 @@ func (f *fallbackConn) do(ctx context.Context, cmd valkey.Completed) valkey.Valk
 	return result
 }
 
+// doMulti runs a pipeline on the current connection.
+func (f *fallbackConn) doMulti(ctx context.Context, cmds ...valkey.Completed) []valkey.ValkeyResult {
+	conn := f.current.Load()
+	if conn == nil {
+		return f.client.DoMulti(ctx, cmds...)
+	}
+
+	conn.users.Add(1)
+	defer conn.release()
+
+	conn.wasUsed.Store(true)
+	results := conn.DoMulti(ctx, cmds...)
+	if slices.ContainsFunc(results, needsReconnect) && ctx.Err() == nil {
+		f.giveUp(conn)
+	}
+
+	return results
+}
+
 // closeIfIdle closes a connection that has not been used for a while. Otherwise it would stay open if the
 // application closes only its client.
 func (f *fallbackConn) closeIfIdle(conn *dedicated) {
@@ -102,5 +122,5 @@ func (c *Conn) CloseIdleConnections() {
 // needsReconnect reports whether the connection has failed or points to a replica.
 func needsReconnect(result valkey.ValkeyResult) bool {
 	reply, isReply := valkey.IsValkeyErr(result.Error())
-	return result.NonValkeyError() != nil || isReply && script.IsReadOnly(reply.Error())
+	return result.NonValkeyError() != nil || isReply && script.IsFromReplica(reply.Error())
 }

@@ -37,8 +37,8 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 	var results []valkey.ValkeyResult
 	send := func(conn valkey.DedicatedClient) error {
 		results = conn.DoMulti(ctx, waitCommands(conn, r)...)
-		if needsReconnect(results[0]) {
-			conn.Close() // instead of returning it to the pool
+		if slices.ContainsFunc(results, needsReconnect) {
+			conn.Close() // instead of returning it to the pool, which makes valkey-go panic after MASTERDOWN
 		}
 
 		return cmp.Or(results[0].NonValkeyError(), results[len(r.Calls)].NonValkeyError())
@@ -68,12 +68,15 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 
 	value, err := r.Reply(func(i int) (any, error) { return replyOrFailure(ctx, results[i]) })
 	if err != nil {
+		c.switchover.Check(ctx, err)
 		return nil, 0, err
 	}
 
 	have, err := results[len(r.Calls)].AsInt64()
 	if err != nil {
-		return nil, 0, failure(ctx, err)
+		err = failure(ctx, err)
+		c.switchover.Check(ctx, err)
+		return nil, 0, err
 	}
 
 	return value, int(have), nil

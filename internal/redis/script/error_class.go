@@ -91,7 +91,7 @@ func NeedsLogin(line string) bool {
 // RefusesAll reports whether an error reply means that the server is currently rejecting all lock requests.
 func RefusesAll(line string) bool {
 	switch Code(line) {
-	case "LOADING", "BUSY", "MASTERDOWN", "READONLY":
+	case "LOADING", "BUSY", "MASTERDOWN", "READONLY", "REDIRECT":
 		return true
 	}
 

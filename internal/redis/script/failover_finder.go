@@ -21,6 +21,8 @@ type Finder struct {
 	// IsSameServer reports whether two keys are currently on the same server. If nil, all keys are.
 	IsSameServer func(a, b string) bool
 
+	interval time.Duration // minimum time between lookups, if longer than lookupDelay
+
 	lost atomic.Pointer[string] // key of the last failed request; nil once its server responds
 
 	sawSubscriber atomic.Bool // PUBSUB NUMSUB has counted a subscriber before
@@ -77,7 +79,7 @@ func isPrimaryLost(err error) bool {
 	}
 
 	answer := ErrorText(err)
-	return answer == "" || IsReadOnly(answer)
+	return answer == "" || IsFromReplica(answer)
 }
 
 // Found returns a channel that is closed when a request succeeds after the primary was lost. At that point, a
@@ -140,7 +142,7 @@ func (f *Finder) find() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if f.Lookup == nil || time.Since(f.last) < lookupDelay || f.running == f.MaxLookups {
+	if f.Lookup == nil || time.Since(f.last) < max(f.interval, lookupDelay) || f.running == f.MaxLookups {
 		return f.lookupDone
 	}
 

@@ -21,13 +21,12 @@ func IsSlotMoving(err error) bool {
 	return code == "TRYAGAIN" || code == "ASK"
 }
 
-// IsReadOnly reports whether the server has refused a write because it is a replica.
-func IsReadOnly(line string) bool { return Code(line) == "READONLY" }
+// IsFromReplica reports whether the server has refused a request, without effect, because it is a replica.
+func IsFromReplica(line string) bool { return ClassifyWriteRefusal(line) == IsReplica }
 
-// IsNoPrimary is IsReadOnly, and also true for a server that can't serve as the primary yet.
+// IsNoPrimary reports whether the server is a replica, or can't serve as the primary yet.
 func IsNoPrimary(line string) bool {
-	code := Code(line)
-	return IsReadOnly(line) || code == "MASTERDOWN" || code == "LOADING"
+	return IsFromReplica(line) || IsWaitOnReplica(line) || Code(line) == "LOADING"
 }
 
 // IsWaitOnReplica reports whether the server has refused WAIT because it is a replica. It may have been the primary when

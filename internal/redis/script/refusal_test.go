@@ -15,6 +15,13 @@ func TestEachPredicateMatchesOnlyItsOwnErrors(t *testing.T) {
 		keyDenied  = "NOPERM No permissions to access a key"
 		keysDenied = "NOPERM this user has no permissions to access one of the keys used as arguments"
 	)
+	fromReplica := []string{
+		readOnly,
+		"READONLY You can't write against a read only replica.",
+		"ERR READONLY You can't write against a read only instance",
+		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+		"REDIRECT 127.0.0.1:6380",
+	}
 	tests := map[string]struct {
 		matches func(string) bool
 		lines   []string
@@ -23,9 +30,12 @@ func TestEachPredicateMatchesOnlyItsOwnErrors(t *testing.T) {
 			"CROSSSLOT Keys in request",
 			"ERR CROSSSLOT Keys in request",
 		}},
-		"IsMoved":         {matches: script.IsMoved, lines: []string{"MOVED 3999 127.0.0.1:6381"}},
-		"IsReadOnly":      {matches: script.IsReadOnly, lines: []string{readOnly}},
-		"IsNoPrimary":     {matches: script.IsNoPrimary, lines: []string{readOnly, "LOADING Redis is loading"}},
+		"IsMoved":       {matches: script.IsMoved, lines: []string{"MOVED 3999 127.0.0.1:6381"}},
+		"IsFromReplica": {matches: script.IsFromReplica, lines: fromReplica},
+		"IsNoPrimary": {matches: script.IsNoPrimary, lines: append([]string{
+			"LOADING Redis is loading",
+			"ERR WAIT cannot be used with replica instances.",
+		}, fromReplica...)},
 		"IsScriptUnknown": {matches: script.IsScriptUnknown, lines: []string{"ERR NOSCRIPT No matching script"}},
 		"NeedsLogin": {matches: script.NeedsLogin, lines: []string{
 			"NOAUTH Authentication required.",

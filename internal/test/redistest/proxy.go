@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -22,6 +23,7 @@ type Proxy struct {
 	droppedIP     string  // drop traffic for this client IP address
 	allowedTarget string  // if set, drop traffic for every server except this one
 	delay         time.Duration
+	rewording     *strings.Replacer // applied to replies; may be nil
 	streams       map[*link]struct{}
 }
 
@@ -115,6 +117,25 @@ func (p *Proxy) Delay(d time.Duration) {
 	defer p.mu.Unlock()
 
 	p.delay = d
+}
+
+// Reword changes the code of error replies, as some managed services do. It misses a code that spans two reads.
+func (p *Proxy) Reword(code, replacement string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.rewording = strings.NewReplacer("-"+code, "-"+replacement)
+}
+
+func (p *Proxy) reword(data []byte, direction int) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.rewording == nil || direction != replies {
+		return bytes.Clone(data)
+	}
+
+	return []byte(p.rewording.Replace(string(data)))
 }
 
 // RefuseNew sets whether new connections are reset immediately. Existing ones are unaffected.
@@ -301,7 +322,7 @@ func (l *link) read(direction int, chunks chan<- chunk) {
 		n, err := from.Read(buf)
 		lose, delay := l.proxy.state(l, direction)
 		if !lose && chunks != nil && (n > 0 || err != nil) {
-			l.deliver(chunks, chunk{bytes.Clone(buf[:n]), time.Now().Add(delay)})
+			l.deliver(chunks, chunk{l.proxy.reword(buf[:n], direction), time.Now().Add(delay)})
 		}
 
 		if err != nil {
