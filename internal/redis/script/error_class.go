@@ -100,7 +100,7 @@ func RefusesAll(line string) bool {
 
 // HasTooManyClients reports whether the server has reached maxclients. This error has no code of its own.
 func HasTooManyClients(line string) bool {
-	return strings.Contains(line, "max number of clients reached")
+	return strings.Contains(line, "max number of clients") // a cluster node continues with "+ cluster connections"
 }
 
 // A WriteRefusal is the reason why a server rejects all writes while still serving reads.

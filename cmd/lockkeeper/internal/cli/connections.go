@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // The smallest managed Redis plans allow 20 connections, which we share with the application. go-redis closes an idle
@@ -107,6 +109,9 @@ type trackedConn struct {
 	all     *connections
 	address string
 
+	hasRead   atomic.Bool
+	isRefused atomic.Bool // the server was at maxclients
+
 	mu       sync.Mutex
 	usedAt   time.Time
 	calls    int // reads and writes in progress; a subscription nearly always has one
@@ -146,8 +151,25 @@ func (c *trackedConn) Read(b []byte) (int, error) {
 		c.all.hasResponded.Store(true)
 	}
 
+	isFirstReply := n > 0 && !c.hasRead.Swap(true)
+	if isFirstReply && b[0] == '-' && script.HasTooManyClients(string(b[:n])) {
+		c.isRefused.Store(true)
+	}
+
+	if c.isRefused.Load() { // go-redis ignores the error of its first read, which looks for push notifications
+		return 0, maxClientsError{}
+	}
+
 	return n, err
 }
+
+// A maxClientsError replaces the reply with which a full server closes a new connection. go-redis would take that reply
+// to mean that the server lacks HELLO, and report only the broken pipe of its next command. Like that, it is a net.Error.
+type maxClientsError struct{}
+
+func (maxClientsError) Error() string   { return "max number of clients reached" }
+func (maxClientsError) Timeout() bool   { return false }
+func (maxClientsError) Temporary() bool { return true }
 
 // startsReply reports whether first begins a Redis reply, as opposed to a TLS alert.
 func startsReply(first byte) bool { return strings.IndexByte("+-*%$:", first) >= 0 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -63,6 +65,43 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 				return server.Do(t, "PUBLISH", "news", "still here") == int64(1)
 			})
 			assert.Equal(t, (<-messages).Payload, "still here")
+		})
+	}
+}
+
+// Redis sends its error before it has read a command, and disconnects. With TLS, it only disconnects. See
+// acceptCommonHandler in https://github.com/redis/redis/blob/7.0/src/networking.c.
+func TestErrorNamesMaxclients(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(t *testing.T) string{
+		"one server": func(t *testing.T) string {
+			server := redistest.Start(t)
+			return server.URL() + "?read_timeout=1m"
+		},
+		"TLS": func(t *testing.T) string {
+			server := redistest.Start(t, redistest.TLS())
+			return server.URL() + "?skip_verify=true&read_timeout=1m"
+		},
+		"cluster": func(t *testing.T) string {
+			server := redistest.StartCluster(t, 1, 0)[0]
+			return "redis-cluster://" + server.Addr() + "?read_timeout=1m"
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			url := start(t)
+			s, err := (&App{redis: redisFlags{urls: redisURLs{url}}}).Connect()
+			require.NoError(t, err)
+			defer s.Close()
+			other := redis.NewClient(s.Options())
+			defer other.Close()
+			require.NoError(t, other.ConfigSet(t.Context(), "maxclients", "1").Err())
+
+			_, err = s.Conn.Eval(t.Context(), "return 1", []string{"key"}, nil)
+
+			err = s.Explain(err)
+			assert.ErrorContains(t, err, "maxclients")
+			assert.True(t, IsTransient(err), "must count as an outage", err)
 		})
 	}
 }

@@ -89,8 +89,9 @@ func certificateAdvice(err error) string {
 // probes send no password and take a few seconds at most.
 func (s *Server) diagnose(err error) string {
 	config := s.server.TLSConfig
-	isHungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
+	case errors.Is(err, maxClientsError{}):
+		return "the server is at its connection limit: close unused connections, or raise maxclients"
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return certificateAdvice(err)
 	case config != nil && s.requiresClientCert(err):
@@ -100,7 +101,7 @@ func (s *Server) diagnose(err error) string {
 		return "the server does not support TLS: use redis instead of rediss in the URL"
 	case config != nil && s.topology != OneServer:
 		return certificateAdvice(s.tlsHandshake(config))
-	case config == nil && isHungUp && s.respondsWithoutTLS("PING"):
+	case config == nil && isHungUp(err) && s.respondsWithoutTLS("PING"):
 		if !s.respondsWithoutTLS("HELLO") { // go-redis begins each connection with it
 			return "this looks like a proxy such as twemproxy, because it accepts PING but disconnects on HELLO: point --redis at a Redis server"
 		}
@@ -110,6 +111,9 @@ func (s *Server) diagnose(err error) string {
 
 	return ""
 }
+
+// isHungUp reports whether the server has closed the connection.
+func isHungUp(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
 
 // tlsHandshake performs a TLS handshake with the URL's first host, then disconnects.
 func (s *Server) tlsHandshake(config *tls.Config) error {
@@ -178,6 +182,8 @@ func (s *Server) likelyCause(err error, responded bool) string {
 		return "the primary is not responding; a failover may be in progress"
 	case errors.Is(err, io.EOF) && s.server.TLSConfig == nil:
 		return "the server closed the connection; it may have shut down, or require TLS (rediss://)"
+	case isHungUp(err) && s.server.TLSConfig != nil: // a full server can't give its reason before the handshake
+		return "the server closed the connection; it may have shut down, or reached its connection limit (maxclients)"
 	case s.topology == Sentinel:
 		return "none of the Sentinels responded"
 	case s.topology == Cluster:
