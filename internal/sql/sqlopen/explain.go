@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -25,11 +26,34 @@ func (d Database) explain(err error) error {
 	return fmt.Errorf("database %s: %s: %w", d, d.reason(err), driverError{err})
 }
 
-// A driverError omits the nil error that pgx formats into its report of an unexpected message.
+// A driverError omits the misleading parts of pgx's errors: the nil error in its report of an unexpected message, and
+// attempts with TLS that the URL allows a server to decline.
 type driverError struct{ error }
 
-func (e driverError) Error() string { return strings.ReplaceAll(e.error.Error(), ": %!w(<nil>)", "") }
+var declinedTLS = regexp.MustCompile(`\n\t.*: tls error: server refused TLS connection`)
+
+func (e driverError) Error() string {
+	text := strings.ReplaceAll(e.error.Error(), ": %!w(<nil>)", "")
+	if triedOnlyTLS(e.error) {
+		return text
+	}
+
+	return declinedTLS.ReplaceAllString(text, "")
+}
+
 func (e driverError) Unwrap() error { return e.error }
+
+// A driverErrorConnector returns a driverError when a pool reconnects, because those errors don't pass through explain.
+type driverErrorConnector struct{ driver.Connector }
+
+func (c driverErrorConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, err := c.Connector.Connect(ctx)
+	if err != nil {
+		return nil, driverError{err}
+	}
+
+	return conn, nil
+}
 
 func (d Database) reason(err error) string {
 	const login = "authentication failed: check the username, the password and the hosts that the user may connect from"

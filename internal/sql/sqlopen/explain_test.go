@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -64,6 +65,33 @@ func TestErrorNamesOAuth(t *testing.T) {
 
 	assert.ErrorContains(t, err, "the server requires OAuth")
 	assert.False(t, sqlopen.IsDown(err), "must not count as an outage")
+}
+
+// Unless the URL requires TLS, pgx tries with and without it, and reports both attempts:
+// https://www.postgresql.org/docs/18/libpq-ssl.html#LIBPQ-SSL-SSLMODE-STATEMENTS
+func TestDeclinedTLSIsReportedOnlyIfRequired(t *testing.T) {
+	address := sqltest.Shared(t, sqltest.Postgres).Addr()
+	for name, tt := range map[string]struct {
+		query   string
+		wantTLS bool
+	}{
+		"default": {},
+		"allow":   {query: "?sslmode=allow"},
+		"require": {query: "?sslmode=require", wantTLS: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			target := "postgres://unknown_user:wrong@" + address + "/db" + tt.query
+			pool, err := requireParse(t, target).Prepare()
+			require.NoError(t, err)
+			defer pool.Close()
+
+			for step, err := range map[string]error{"open": openError(t.Context(), target), "reconnect": pool.PingContext(t.Context())} {
+				require.Error(t, err, step)
+				assert.Equal(t, strings.Contains(err.Error(), "refused TLS"), tt.wantTLS, step, err)
+				assert.Equal(t, strings.Contains(err.Error(), "SQLSTATE 28"), !tt.wantTLS, step, err)
+			}
+		})
+	}
 }
 
 func TestPostgresURLWithMySQLPortBlamesThePort(t *testing.T) {

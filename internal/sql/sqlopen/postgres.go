@@ -188,7 +188,8 @@ func (d Database) preparePostgres(fallbacks postgresFallbacks) (*sql.DB, error) 
 		stdlib.OptionAfterConnect(checkSession),
 		replaceAfterReadOnly(cfg),
 	}
-	return limitPool(stdlib.OpenDB(*cfg, options...), time.Minute), nil
+	connector := driverErrorConnector{stdlib.GetConnector(*cfg, options...)}
+	return limitPool(sql.OpenDB(connector), time.Minute), nil
 }
 
 // openPostgres connects. If a startup parameter is rejected, as by a pooler, it retries without session timeouts and
