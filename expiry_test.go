@@ -2,6 +2,7 @@ package lockkeeper_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"runtime"
@@ -540,6 +541,42 @@ func TestExtendKeepsABoundLeaseDuringClose(t *testing.T) {
 		assert.NotErrorIs(t, env.lease.Release(t.Context()), lockkeeper.ErrLost)
 		assert.NoError(t, <-closed)
 	})
+}
+
+// The manual tells work to keep calling Extend until the error matches ErrLost.
+func TestExtendReportsALossDuringClose(t *testing.T) {
+	const expiry = time.Minute
+	for name, lose := range map[string]func(*lockFixture){
+		"Close stops renewing": func(*lockFixture) { advanceClock(2 * expiry) },
+		"one key is deleted": func(env *lockFixture) {
+			env.redis.Del(fixtureKey)
+			advanceClock(5 * time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachLockKind(t, func(t *testing.T, env *lockFixture) {
+				var closed <-chan error
+				work := func(ctx context.Context, lease *lockkeeper.Lease) error {
+					closed = async(func() error { return env.client.Close(t.Context()) })
+					advanceClock(time.Second)
+					assert.False(t, errors.Is(lease.Extend(ctx, expiry), lockkeeper.ErrLost), "the lock is still held")
+
+					lose(env)
+
+					err := lease.Extend(ctx, expiry)
+					assert.ErrorIs(t, err, lockkeeper.ErrClosed)
+					assert.ErrorIs(t, err, lockkeeper.ErrLost)
+					assert.ErrorIs(t, lease.Err(), lockkeeper.ErrLost)
+					return nil
+				}
+
+				err := env.newLock(lockkeeper.WithExpiry(expiry), lockkeeper.WithTTL(10*time.Second)).Do(t.Context(), work)
+
+				assert.ErrorIs(t, err, lockkeeper.ErrLost)
+				assert.NoError(t, <-closed)
+			})
+		})
+	}
 }
 
 func TestExtendDoesNotMoveTheExpiryOnceCloseStopsRenewing(t *testing.T) {

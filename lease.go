@@ -154,8 +154,8 @@ func (l *Lease) Done() <-chan struct{} {
 }
 
 // Err returns nil while the lease is valid. Afterward it returns a [*LostError], or an error that matches
-// [ErrNotHeld] (if released) or [ErrClosed]. Err reads the clock, so the first call after a process pause detects an
-// expired lease.
+// [ErrNotHeld] (if released) or [ErrClosed]. If the lock is lost during Close, the error matches both ErrClosed and
+// [ErrLost]. Err reads the clock, so the first call after a process pause detects an expired lease.
 func (l *Lease) Err() error {
 	if l.parts != nil {
 		return l.checkParts()
@@ -232,13 +232,24 @@ func (l *Lease) doneLocked() <-chan struct{} {
 
 // checkParts implements Err for a multi-lock.
 func (l *Lease) checkParts() error {
+	var why error
 	for _, part := range l.parts {
-		if err := part.Err(); err != nil {
-			return l.finish(err, directHooks)
+		err := part.Err()
+		if err == nil {
+			continue
+		}
+
+		why = l.finish(err, directHooks)
+		if why != ErrClosed {
+			return why
+		}
+
+		if errors.Is(err, ErrLost) { // any part can still be lost while Close waits for the work
+			return err
 		}
 	}
 
-	return nil
+	return why
 }
 
 // errAt implements Err for a single lock. It ends the lease if its deadline has passed.
