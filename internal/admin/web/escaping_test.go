@@ -34,9 +34,9 @@ func TestPagesEscapeUserText(t *testing.T) {
 	s.acquireSlots(flush.LockName("players"), 1, markup("worker"))
 	s.redis.Do(t, "SET", flushJob+"epoch", "1")
 	s.redis.Do(t, "HSET", flushJob+"control", "pause", pause)
-	s.redis.Do(t, "HSET", flushJob+"members", "a",
-		fmt.Sprintf(`%s {"id":"a","label":%q,"epoch":1,"ready":true,"trouble":%q,"scans":[{"table":"t","advice":%q}]}`,
-			reportTime(), markup("worker"), markup("trouble"), markup("advice")))
+	s.keepReporting(flushJob+"members",
+		fmt.Sprintf(`{"id":"a","label":%q,"epoch":1,"ready":true,"trouble":%q,"scans":[{"table":"t","advice":%q}]}`,
+			markup("worker"), markup("trouble"), markup("advice")))
 	s.redis.Do(t, "HSET", flushJob+"parked", markup("key"),
 		fmt.Sprintf(`1 1 1 {"table":%q,"column":%q,"reason":%q,"field":%q,"value":%q}`,
 			markup("table"), markup("column"), markup("reason"), markup("field"), markup("value")))

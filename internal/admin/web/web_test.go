@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -68,12 +69,19 @@ func (s *site) addJob(name, when string) {
 	s.redis.Do(s.t, "PEXPIRE", key, jobStateTTL)
 }
 
-// reportTime returns the timestamp that keeps a report valid for longest. A later one would mean that the clock went back.
-func reportTime() string { return strconv.FormatInt(time.Now().Add(29*time.Second).UnixMicro(), 10) }
+// keepReporting renews a process's report before each request, so that it stays alive however long the test takes. The
+// report is dated ahead to outlast a slow request, but not far enough to show that the clock went back.
+func (s *site) keepReporting(key, report string) {
+	next := s.http
+	s.http = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.redis.Do(s.t, "HSET", key, "a", fmt.Sprintf("%d %s", time.Now().Add(29*time.Second).UnixMicro(), report))
+		next.ServeHTTP(w, r)
+	})
+}
 
 // addScheduler stores a heartbeat in the schedule "nightly".
 func (s *site) addScheduler(heartbeat string) {
-	s.redis.Do(s.t, "HSET", "lockkeeper:schedule:{nightly}:members", "a", reportTime()+" "+heartbeat)
+	s.keepReporting("lockkeeper:schedule:{nightly}:members", heartbeat)
 }
 
 // request sends an anonymous request and returns the status and body. header alternates names and values.
@@ -216,9 +224,9 @@ func TestPagesShowAdviceAndDoubts(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = holder.Release(t.Context()) }()
 
-	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"scans":[{"table":"views","advice":"add follow: true"}]}`
+	report := `{"id":"a","label":"web-1","epoch":1,"ready":true,"scans":[{"table":"views","advice":"add follow: true"}]}`
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
-	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", reportTime()+report)
+	s.keepReporting("lockkeeper:flush:{players}:members", report)
 	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:control", "meanings", `[{"mapping":"views","keys":"view:{id}"}]`)
 
 	s.open("/flush/players").requireText("Advice for views: add follow: true")
@@ -390,8 +398,8 @@ func TestPagesLeadWithTheStallRatherThanParkedKeys(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = holder.Release(t.Context()) }()
 
-	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"interval":1000000000}`
-	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", reportTime()+report)
+	report := `{"id":"a","label":"web-1","epoch":1,"ready":true,"interval":1000000000}`
+	s.keepReporting("lockkeeper:flush:{players}:members", report)
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
 	s.redis.Do(t, "ZADD", "lockkeeper:flush:{players}:dirty", strconv.FormatInt(time.Now().Add(-time.Hour).UnixMicro(), 10), "player:1")
 	s.parkEntry("orders", "1", "")
