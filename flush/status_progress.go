@@ -27,6 +27,7 @@ func (s *Status) activeWorker() (Member, bool) {
 // Its result is internal and not part of the stable API.
 func (s *Status) Facts() flushstate.FlushFacts {
 	return flushstate.FlushFacts{
+		ReadAt:   s.readAt,
 		Epoch:    s.Epoch,
 		Emptied:  s.Emptied != nil,
 		GoneBack: s.Emptied != nil && s.Emptied.GoneBack,

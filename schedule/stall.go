@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"context"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
@@ -42,21 +41,6 @@ func (r *runner) checkStall(st jobstore.State) {
 		r.log.Warn("a job won't run because a clock went back; correct any wrong clock, then see lockkeeper status",
 			"until", until, "redis_time", st.Now.UTC())
 	}
-}
-
-// addFormerStall adds a stall under the job's former name to its facts, because each tick is claimed under both names.
-func (r *runner) addFormerStall(ctx context.Context, facts *schedulerules.JobFacts) error {
-	found, err := r.former.inspect(ctx, 1, 0)
-	if err != nil {
-		return err
-	}
-
-	if until := r.former.stalledUntil(found.State); !until.IsZero() {
-		facts.StalledUntil = laterOf(facts.StalledUntil, until)
-		facts.StalledFormerName = r.FormerName
-	}
-
-	return nil
 }
 
 // estimate returns a stored time, unless it is in the future. The job's last tick is then the best guess, because it

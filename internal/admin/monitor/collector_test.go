@@ -366,3 +366,18 @@ func TestCollectorHidesOnlyRemovedJobsAfterClockWentBack(t *testing.T) {
 	assert.SliceEqual(t, slices.Sorted(slices.Values(names)), []string{"former", "unpolled"})
 	assert.Equal(t, r.Value.State, monitor.StateStalled)
 }
+
+func TestSlowLocalClockDoesNotFailFlushCheck(t *testing.T) {
+	t.Parallel()
+	locks := newLocks(t, redistest.Start(t), "")
+	observer, err := flush.NewObserver(locks.Conn(), locks.Prefix(), "players")
+	require.NoError(t, err)
+	silentWorker := lockkeeper.State{Held: true, Holder: lockkeeper.Holder{Since: time.Now()}, Left: time.Minute}
+	status, err := observer.Status(t.Context())
+	require.NoError(t, err)
+
+	job := monitor.NewFlush(monitor.Origin{}, "players", status, silentWorker, time.Now().Add(-time.Hour))
+
+	assert.Equal(t, job.State, monitor.StateInactive)
+	assert.True(t, job.Health().OK)
+}

@@ -252,11 +252,9 @@ func TestSilentWorkerFailsCheckIfItsLockLastsTooLong(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.status.Epoch = 1
-			redisTime := now.Add(10 * time.Minute) // the local clock must not matter
-			holder := lockkeeper.Holder{Label: "web-1", Since: redisTime.Add(-tt.held)}
+			holder := lockkeeper.Holder{Label: "web-1", Since: now.Add(-tt.held)}
 
 			f := NewFlush(Origin{}, "players", tt.status, lockkeeper.State{Held: true, Holder: holder, Left: tt.left}, now)
-			f.SetRedisTime(redisTime)
 
 			assert.Equal(t, f.Health().OK, !tt.fails)
 			assert.Equal(t, overviewOf(f).Check().OK, !tt.fails)

@@ -62,7 +62,7 @@ func (in *inspector) inspectFlushJob(ctx context.Context) *FlushJob {
 	}
 
 	job.StatusErr = in.withObserver(ctx, j.TTL, func(locks *lockkeeper.Client) error {
-		lock, err := locks.Queue(ctx, flush.LockName(j.Job), 0)
+		lock, err := locks.Inspect(ctx, flush.LockName(j.Job))
 		if err != nil {
 			return err
 		}
@@ -72,8 +72,7 @@ func (in *inspector) inspectFlushJob(ctx context.Context) *FlushJob {
 			return err
 		}
 
-		job.Status = monitor.NewFlush(j.Origin(), j.Job, status, lock.State, time.Now())
-		job.Status.SetRedisTime(lock.At)
+		job.Status = monitor.NewFlush(j.Origin(), j.Job, status, lock, time.Now())
 		return nil
 	})
 	job.Findings, job.FindingsErr = engine.Diagnose(ctx)

@@ -52,16 +52,10 @@ func onConsoleOf(a *cli.App, j *flushfile.Definition, tables flush.Sink, run fun
 
 // status reads the status of the job and the state of its lock from Redis.
 func (c *console) status(ctx context.Context) (flush.Status, lockkeeper.State, error) {
-	s, lock, err := c.statusAndQueue(ctx)
-	return s, lock.State, err
-}
-
-// statusAndQueue is like status, but its result also has the time on the Redis clock.
-func (c *console) statusAndQueue(ctx context.Context) (flush.Status, lockkeeper.Queue, error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
 
-	lock, err := c.Locks.Queue(ctx, flush.LockName(c.Job), 0)
+	lock, err := c.Locks.Inspect(ctx, flush.LockName(c.Job))
 	if err != nil {
 		return flush.Status{}, lock, c.Server.Explain(err)
 	}
