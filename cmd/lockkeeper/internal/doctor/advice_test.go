@@ -114,7 +114,7 @@ var adviceCases = []struct {
 		provoke: func(d *deployment) { d.flags = []string{"--prefix", "app:"} },
 	},
 	{
-		name: "slow command", printedBy: "checkStalls", finding: "a slow DEBUG command",
+		name: "slow command", printedBy: "checkStalls", finding: "command took", // on a busy host, another can be slower
 		provoke: func(d *deployment) { d.do("DEBUG SLEEP 0.2") },
 	},
 	{

@@ -14,7 +14,7 @@ const (
 
 	enableAOF = "an append-only file costs disk space and I/O, and creating it forks the server. " +
 		"Editing only the config file makes Redis restart empty, so enable it on the running server first, " +
-		"and edit the file once INFO persistence shows that the rewrite has succeeded"
+		"and edit the file once INFO persistence shows that the rewrite has succeeded (see docs/operations/redis.md)"
 	acceptEverysec = "this is acceptable for most workloads; " +
 		"appendfsync always prevents it, but makes the writes of every application wait for the disk"
 )

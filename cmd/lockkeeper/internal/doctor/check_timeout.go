@@ -73,7 +73,7 @@ func (f *Facts) checkSlowFailover(d detector, timeout time.Duration) []Finding {
 		What: fmt.Sprintf("a failover can take %s, but a lock with a TTL of %s may have only %s left to be renewed",
 			formatDuration(outage), f.TTL, formatDuration(renewalTime)),
 		Why: "locks can't be acquired or renewed during a failover, so holders lose them",
-		Fix: fix + f.describeScheduleTTL(),
+		Fix: fix,
 	}}
 }
 
@@ -90,7 +90,7 @@ func (f *Facts) checkHastyFailover(d detector, timeout time.Duration) []Finding 
 		Level: Note,
 		What:  fmt.Sprintf("a short stall of the primary can cause a failover (%s %d)", d.setting, timeout.Milliseconds()),
 		Why:   "a failover loses the latest writes of every application on this server",
-		Fix:   fix + f.describeScheduleTTL(),
+		Fix:   fix,
 	}}
 }
 
@@ -104,21 +104,21 @@ func (f *Facts) adviseTTL(d detector, timeout time.Duration) string {
 
 	ttl := d.neededTTL(timeout)
 	pause := max(ttl, f.longestTTL()) + window
-	return fmt.Sprintf("if you use --%s, first raise it to at least %s on all clients. "+
+	return f.describeScheduleTTL() + fmt.Sprintf("if you use --%s, first raise it to at least %s on all clients. "+
 		"Then raise the lock TTL, which is also how long a crashed holder blocks the others, to at least %s",
 		cli.FailoverPauseFlag, formatSeconds(pause), formatSeconds(ttl))
 }
 
-// describeScheduleTTL returns the sentences that qualify adviseTTL for a schedule with the default TTL, or "".
+// describeScheduleTTL returns the text that precedes the steps for a schedule with the default TTL, or "".
 func (f *Facts) describeScheduleTTL() string {
 	if f.Schedule == nil || f.Schedule.File.RunTTL == 0 {
 		return ""
 	}
 
-	text := ". By default, a guarded run survives an outage of 15s, except in the last 30s before its next tick. " +
-		"If that is enough, keep the TTL and use --ignore " + string(codeSlowFailover)
+	text := "by default, a guarded run survives an outage of 15s, except in the last 30s before its next tick. " +
+		"If that is enough, keep the TTL and use --ignore " + string(codeSlowFailover) + ". Otherwise, "
 	if f.Schedule.File.Crontab != nil {
-		text += ". Otherwise, use a config file, because a crontab can't set the TTL"
+		text += "switch to a config file, because a crontab can't set the TTL; "
 	}
 
 	return text

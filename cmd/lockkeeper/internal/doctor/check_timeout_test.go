@@ -85,7 +85,7 @@ func TestTimeoutAdviceGivesPauseThenTTLThenTimeout(t *testing.T) {
 	}
 }
 
-func TestTimeoutAdviceSaysThatCrontabCannotSetTTL(t *testing.T) {
+func TestTimeoutAdviceFirstSaysThatCrontabCannotSetTTL(t *testing.T) {
 	t.Parallel()
 	f := healthy()
 	f.Schedule = &Schedule{File: &config.Schedule{RunTTL: config.DefaultRunTTL, Crontab: &config.Crontab{}}}
@@ -93,6 +93,6 @@ func TestTimeoutAdviceSaysThatCrontabCannotSetTTL(t *testing.T) {
 	found := checkTimeout(f, cli.Sentinel, 5*time.Second)
 
 	require.Len(t, found, 1)
-	assert.Contains(t, found[0].Fix, "survives an outage of 15s")
-	assert.Contains(t, found[0].Fix, "a crontab can't set the TTL")
+	order := regexp.MustCompile(`survives an outage of 15s.*a crontab can't set the TTL.*--failover-pause.*raise the lock TTL`)
+	assert.True(t, order.MatchString(found[0].Fix), found[0].Fix)
 }
