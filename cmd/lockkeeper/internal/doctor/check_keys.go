@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -37,6 +36,10 @@ func checkKeys(f *Facts) []Finding {
 	return pass("%s", text)
 }
 
+// changePrefix rules out a rolling deploy, during which each prefix would grant the same lock.
+const changePrefix = "drain any flush jobs, stop every process that uses Lockkeeper, " +
+	"and only then use a --prefix that no other program uses, because locks and job state don't carry over"
+
 func (k *Keys) conflicts() []Finding {
 	if k.WrongType.N == 0 {
 		return nil
@@ -47,7 +50,7 @@ func (k *Keys) conflicts() []Finding {
 		Code:     codeKeyConflict,
 		What:     "another program uses Lockkeeper's keys: " + k.WrongType.String(),
 		Why:      "the affected locks can't be acquired, or their wait queues don't work",
-		Fix:      "use a --prefix that no other program uses",
+		Fix:      changePrefix,
 		Commands: []string{"TYPE " + strconv.Quote(k.WrongType.Names[0])},
 	}}
 }
@@ -62,7 +65,7 @@ func (k *Keys) locksWithoutTTL() []Finding {
 		Code:  codeLockTTL,
 		What:  plural(int64(k.NoTTL.N), "lock has", "locks have") + " no TTL: " + k.NoTTL.String(),
 		Why:   "a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks",
-		Fix: "these may be your application's keys; if so, use a --prefix that no other program uses. " +
+		Fix: "these may be your application's keys; if so, " + changePrefix + ". " +
 			"Delete a key only if it is a lock that no process is using",
 		Commands: []string{"GET " + strconv.Quote(k.NoTTL.Names[0])},
 	}}
@@ -75,14 +78,13 @@ func (f *Facts) unattendedJobs() []Finding {
 			continue // a worker may be about to start
 		}
 
-		keyPrefix := strings.TrimSuffix(f.Required.Keys[0], "*") + "flush:{" + job.Job + "}:"
 		findings = append(findings, Finding{
 			Level: Note, // only a deploy can start a worker
 			What: fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)",
 				job.Job, plural(job.Changes, "pending change", "pending changes"), formatDuration(job.Since)),
 			Why: "changes accumulate in Redis memory instead of reaching the database",
 			Fix: "start a worker with the job's config file; " +
-				"if the job is obsolete, delete the Redis keys that start with " + keyPrefix,
+				"if the job is obsolete, remove it with flush forget, which leaves these changes unflushed",
 			Commands:         []string{f.CommandBuilder.Line("flush", "run", "-f", "FILE")},
 			failsHealthCheck: true,
 		})

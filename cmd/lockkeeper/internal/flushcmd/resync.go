@@ -21,6 +21,7 @@ func resyncCommand(a *cli.App) *cobra.Command {
 		Short: "Mark all Redis keys as dirty to flush them again",
 		Long: `Mark all of the job's Redis keys as dirty, so that the active worker flushes them again. Use this
 after restoring the database, to backfill a new column, or to flush keys that predate the job.
+It overwrites edits made in SQL, and can reinsert deleted rows, so run flush verify first.
 
 Rows without a Redis key are left unchanged; flush verify lists them. Mappings with take are
 skipped, because the entries they flushed have been removed from Redis.
