@@ -188,19 +188,26 @@ func TestRemedyNamesRestrictivePolicy(t *testing.T) {
 
 func TestRemedyStatesItsCostAndEndsThePause(t *testing.T) {
 	t.Parallel()
-	tests := []struct{ name, policy string }{
-		{name: "policy of the application", policy: "tenants ON t"},
-		{name: "policy with the name that the remedy uses", policy: "for_@role ON t TO @role"},
+	const ownTenant = " (tenant = current_setting('app.tenant', true))"
+	const tenants, taken = "CREATE POLICY a ON t USING" + ownTenant, "CREATE POLICY for_@role ON t TO @role USING" + ownTenant
+	tests := []struct {
+		name     string
+		policies []string
+	}{
+		{name: "policy of the application", policies: []string{tenants}},
+		{name: "name is taken", policies: []string{tenants, taken}},
+		{name: "name is taken by a policy with a check", policies: []string{taken + " WITH CHECK" + ownTenant}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newSecuredDB(t)
-			s.exec(enableSecurity, "CREATE POLICY "+tt.policy+" USING (tenant = current_setting('app.tenant', true))")
+			s.exec(enableSecurity)
+			s.exec(tt.policies...)
 
 			err := s.update(1)
 
 			require.ErrorContains(t, err, "if your application shares the role, give the flush its own")
-			assert.ErrorContains(t, err, "set app.tenant for it")
+			assert.ErrorContains(t, err, "a policy needs app.tenant, but setting it discards")
 			_, statement, ok := strings.Cut(err.Error(), "let it read and change all rows with ")
 			require.True(t, ok, err)
 			s.exec(statement)

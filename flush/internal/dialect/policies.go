@@ -58,18 +58,21 @@ func (t securedTable) isOpenFor(command string) bool {
 // hiddenError returns the error that pauses a mapping until its table has a policy for the command.
 func (t securedTable) hiddenError(command string) error {
 	remedy := "let it read and change all rows with " + t.remedy
-	if i := slices.IndexFunc(t.policies, func(p policy) bool { return p.admits(command) && p.lacksSetting() }); i >= 0 {
-		p := t.policies[i]
-		remedy = strings.Replace(remedy, "CREATE POLICY "+p.quotedName+" ", "ALTER POLICY "+p.quotedName+" ", 1) // the name is taken
-		remedy = "set " + p.unsetSetting + " for it, which policy " + p.quotedName + " reads, or " + remedy
+	var cause string
+	for _, p := range t.policies {
+		remedy = strings.Replace(remedy, "POLICY "+p.quotedName+" ", "POLICY flush_all_rows ", 1) // if the name is taken
+		if p.admits(command) && p.lacksSetting() {
+			cause = "a policy needs " + p.unsetSetting + ", but setting it discards the values for rows that stay hidden; "
+		}
 	}
 	restricts := func(p policy) bool { return !p.isPermissive && p.appliesTo(command) }
 	if i := slices.IndexFunc(t.policies, restricts); i >= 0 {
 		// No other policy overrides it. On its own, the new one would only end the pause.
 		remedy = "first make sure that the restrictive policy " + t.policies[i].quotedName + " admits it, and then " + remedy
 	}
-	return schemaError{fmt.Errorf("row-level security doesn't let this role %s any row of %s; "+
-		"if your application shares the role, give the flush its own; if the role is dedicated to the flush, %s", command, t.quotedName, remedy)}
+	return schemaError{fmt.Errorf("row-level security doesn't let this role %s any row of %s; %s"+
+		"if your application shares the role, give the flush its own; if the role is dedicated to the flush, %s",
+		command, t.quotedName, cause, remedy)}
 }
 
 // requireUpdate returns an error if a policy that updates need is missing.
