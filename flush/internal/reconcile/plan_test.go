@@ -283,6 +283,14 @@ func TestPlanSaysThatUpdatesWaitForPendingInserts(t *testing.T) {
 	assert.Contains(t, fmt.Sprint(plan.Findings), "they wait for the mapping new")
 	assert.NotContains(t, fmt.Sprint(plan.Parked, plan.Findings), "upsert")
 	assert.NotContains(t, fmt.Sprint(plan.Parked, plan.Findings), "no_row: drop")
+
+	env.Exec("INSERT INTO post VALUES (1, 0), (2, 0)")
+	env.Do("MSET", "likes:1", 1, "likes:2", 1)
+
+	plan = assertPlan(env, flush.PlanOptions{}, flush.TablePlan{Insert: 1, Take: 1}, flush.TablePlan{Update: 2, Park: 1, NoRow: 1, Take: 3})
+	require.Len(t, plan.Parked, 1)
+	assert.Contains(t, plan.Parked[0].Reason, "it waits for the mapping new")
+	assert.NotContains(t, fmt.Sprint(plan.Findings), "has no row", "most updates find their rows")
 }
 
 func TestPlanReportsMissingPrivileges(t *testing.T) {
