@@ -59,6 +59,7 @@ func TestDefaultIsAdvisedOnlyForSums(t *testing.T) {
 		{name: "fallbacks", sql: "UPDATE t SET a = coalesce(:a, a), b = b + IFNULL(:b, 0) WHERE id = :id"},
 		{name: "sum and assignment", sql: "UPDATE t SET a = a + :a, b = :b WHERE id = :id", wantDefault: ":a", wantNull: ":b"},
 		{name: "both in one parameter", sql: "UPDATE t SET a = coalesce(:a, a), b = b + :a * coalesce(:b, 1) WHERE id = :id", wantNull: ":a"},
+		{name: "factor before a plus", sql: "UPDATE t SET a = a * :a + :b WHERE id = :id", wantDefault: ":b", wantNull: ":a"},
 		{name: "upsert", sql: upsert + "ON CONFLICT (id) DO UPDATE SET a = t.a + :a, b = coalesce(:b, t.b)", wantDefault: ":a"},
 		{name: "excluded", sql: upsert + "ON CONFLICT (id) DO UPDATE SET a = t.a + excluded.a, b = coalesce(excluded.b, t.b)", wantDefault: ":a"},
 		{name: "MySQL upsert", sql: upsert + "ON DUPLICATE KEY UPDATE a = VALUES(a) + a, b = VALUES(b)", wantDefault: ":a", wantNull: ":b"},

@@ -311,6 +311,8 @@ func TestDiagnoseAsksNoUniqueIndexOfPartitionedTable(t *testing.T) {
 
 				assert.Equal(t, listWarnings(findings), tt.want, findings)
 				assert.NotContains(t, fmt.Sprint(findings), "create a unique index")
+				needsConcurrently := strings.Contains(fmt.Sprint(findings), "CONCURRENTLY")
+				assert.Equal(t, strings.Contains(fmt.Sprint(findings), "on each partition"), needsConcurrently, findings)
 			}, tt.mapping)
 		})
 	}

@@ -138,7 +138,7 @@ const (
 	SQLite Dialect = iota + 1
 
 	// Postgres is PostgreSQL. Set these connection parameters for every session, or use ALTER ROLE if your
-	// pooler rejects them:
+	// pooler rejects them. They abort long transactions, so use a role that runs nothing else:
 	//
 	//	idle_in_transaction_session_timeout = 5s
 	//	lock_timeout = 5s

@@ -65,7 +65,7 @@ func adviseOnLowering(r *route.Route) string {
 	case r.Mapper.Counted != "":
 		advice = "if the Redis keys lack older members, add those first"
 	case r.Take:
-		advice = "if they are increments, set merge: add in the column"
+		advice = "if they are increments, set merge: add in the column; for running totals, use follow: true or scan instead of take"
 	}
 	return advice + "; for records such as high scores, set merge: max, which discards every smaller number; " +
 		"if this is meant, merge: replace ends the warning"

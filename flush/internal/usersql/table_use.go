@@ -123,7 +123,7 @@ func (s *Statement) roleOf(first, last int) role {
 	switch {
 	case s.At(first-2).Is("COALESCE", "IFNULL"):
 		return roleCoalesced
-	case s.At(first-1).Is("+", "-"), s.At(last+1).Is("+", "-"):
+	case s.At(first-1).Is("+", "-"), s.At(last+1).Is("+", "-") && !s.At(first-1).Is("*", "/", "%"):
 		return roleSummed
 	}
 	return roleOther
