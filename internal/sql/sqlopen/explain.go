@@ -101,7 +101,7 @@ func (d Database) reason(err error) string {
 	}
 
 	if refusesSetting(err) {
-		return "the server rejected a session setting: remove it from the URL, PGOPTIONS or service file (behind a pooler, set it with ALTER ROLE)"
+		return "the server rejected a session setting: remove it from the URL, PGOPTIONS or service file (behind a pooler, set it with ALTER ROLE on a dedicated role)"
 	}
 
 	return "the server rejected the connection"
