@@ -16,7 +16,10 @@ import (
 func TestParkLogOmitsRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		j := &job.Job{Log: slog.New(slog.NewTextHandler(&out, nil))}
+		j := &job.Job{
+			Log:     slog.New(slog.NewTextHandler(&out, nil)),
+			Command: func(subcommand string) string { return "" },
+		}
 		var log parkLog
 
 		// park returns the number of lines that have been logged so far.
