@@ -107,7 +107,7 @@ func TestRowButtonsAskBeforeTheyStartWork(t *testing.T) {
 			s := newSite(t, nil)
 			pause := fmt.Sprintf(`{"by":"bob","reason":"<disk>","since":%q}`, time.Now().Format(time.RFC3339))
 			s.addJob("report", "every 1h0m0s")
-			s.addScheduler(`{"label":"web-1"}`)
+			s.keepReporting("lockkeeper:schedule:{nightly}:members", `{"label":"web-1"}`)
 			s.redis.Do(t, "HSET", jobState, "pause", pause)
 			s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
 			s.redis.Do(t, "HSET", flushControl, "pause", pause)

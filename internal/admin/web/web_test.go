@@ -79,11 +79,6 @@ func (s *site) keepReporting(key, report string) {
 	})
 }
 
-// addScheduler stores a heartbeat in the schedule "nightly".
-func (s *site) addScheduler(heartbeat string) {
-	s.keepReporting("lockkeeper:schedule:{nightly}:members", heartbeat)
-}
-
 // request sends an anonymous request and returns the status and body. header alternates names and values.
 func (s *site) request(method, url string, header ...string) (int, string) {
 	s.t.Helper()
