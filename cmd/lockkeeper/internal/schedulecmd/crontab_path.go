@@ -78,7 +78,7 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 			}
 
 			theirs, _ := textfile.ReadAnyEncoding(other) // an unreadable file has no lines
-			if file == "" && sharesEntry(content, theirs) {
+			if file == "" && len(sharedEntries(content, theirs)) > 0 {
 				file = other
 			}
 		}
@@ -87,16 +87,15 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 	return file, false
 }
 
-// sharesEntry reports whether two crontabs have an identical entry. It ignores those that may stay in cron: only cron
-// runs @reboot, and lockkeeper run acquires a lock.
-func sharesEntry(ours, theirs []byte) bool {
+// sharedEntries returns the entries that are identical in two crontabs. It omits @reboot, which only cron runs.
+func sharedEntries(ours, theirs []byte) []string {
 	isOurs := make(map[string]bool)
 	for _, line := range config.CommandLines(ours) {
 		isOurs[line] = true
 	}
 
-	return slices.ContainsFunc(config.CommandLines(theirs), func(line string) bool {
-		return isOurs[line] && !strings.HasPrefix(line, "@reboot") && !nestedRun.MatchString(line)
+	return slices.DeleteFunc(config.CommandLines(theirs), func(line string) bool {
+		return !isOurs[line] || strings.HasPrefix(line, "@reboot")
 	})
 }
 
@@ -107,7 +106,9 @@ const userCrontab = "the current user's crontab"
 const crontabListTimeout = 3 * time.Second
 
 // checkUserCrontab adds the warning of parseCrontab if a crontab shares an entry with the current user's, whose file
-// only root can read. It starts a program, so only commands that print the warning call it, and a reload doesn't.
+// only root can read. Entries that call lockkeeper run don't count, because they acquire a lock.
+//
+// It starts a program, so only commands that print the warning call it, and a reload doesn't.
 func checkUserCrontab(ctx context.Context, s *config.Schedule, content []byte) {
 	if s.Crontab == nil || s.Crontab.CronFile != "" {
 		return
@@ -119,7 +120,7 @@ func checkUserCrontab(ctx context.Context, s *config.Schedule, content []byte) {
 	list := exec.CommandContext(ctx, "crontab", "-l")
 	list.WaitDelay = time.Second  // its children may keep the pipe open
 	installed, _ := list.Output() // it fails without cron, or if the user has no crontab
-	if sharesEntry(content, installed) {
+	if unlocked := slices.DeleteFunc(sharedEntries(content, installed), nestedRun.MatchString); len(unlocked) > 0 {
 		s.Crontab.CronFile = userCrontab
 		s.Notes = slices.Insert(s.Notes, 0, cronWarning(s, false))
 	}

@@ -34,6 +34,9 @@ func TestFindInCronDetectsLinksAndCopies(t *testing.T) {
 		"/var/spool/cron/crontabs/ann": "# a header\nA=1\n@daily\te\n#@daily f",
 		"/srv/copy":                    "@daily e\n@daily g",
 		"/srv/moved":                   "A=1\n@daily f",
+		"/etc/cron.d/h":                "@reboot root h\n@daily root lockkeeper run i -- i",
+		"/srv/reboot":                  "@reboot root h",
+		"/srv/locked":                  "@daily root lockkeeper run i -- i",
 	} {
 		require.NoError(t, os.MkdirAll(filepath.Dir(root+path), 0o700))
 		overwrite(t, root+path, text)
@@ -53,7 +56,9 @@ func TestFindInCronDetectsLinksAndCopies(t *testing.T) {
 		{path: "/srv/folder/b", want: "/etc/cron.d/b", isSame: true},
 		{path: "/srv/d", want: "/etc/cron.d/link", isSame: true},
 		{path: "/srv/copy", want: "/var/spool/cron/crontabs/ann"},
+		{path: "/srv/locked", want: "/etc/cron.d/h"},
 		{path: "/srv/moved"},
+		{path: "/srv/reboot"},
 		{path: "/etc/cron.d/c~"},
 	} {
 		t.Run(tt.path, func(t *testing.T) {
