@@ -25,6 +25,8 @@ func TestRepeatedFlagWarnsOfIgnoredValues(t *testing.T) {
 		{name: "three files", args: "schedule check -f a -f SCHEDULE -f b -f SCHEDULE", want: `ignored="a, b"`},
 		{name: "crontab", args: "schedule check --crontab a --crontab CRONTAB", want: "--crontab takes one value"},
 		{name: "table", args: "flush pause -f PLAYERS --table a --table b", want: "--table takes one value"},
+		{name: "keys", args: "flush init --keys a:* --keys b:*", want: "--keys takes one value"},
+		{name: "lock metrics", args: "serve --lock-metrics a --lock-metrics b --listen :invalid", want: "--lock-metrics takes one value"},
 		{name: "JSON log", args: "schedule check -f a -f SCHEDULE --log-format json", want: `"ignored":"a"`},
 		{name: "password", args: "schedule check -f redis://:secret@a -f SCHEDULE", want: "only the last is used"},
 		{name: "JSON turned off", args: "schedule ls -f a -f SCHEDULE --json=false", want: "ignored=a"},
