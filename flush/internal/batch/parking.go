@@ -74,7 +74,7 @@ func (c *Change) determinesSurplusRows() bool {
 func (p *Parking) setBlocksDeletes() {
 	p.BlocksDeletes = true
 	p.Reason += "; this prevents the key from deleting rows, so it will be parked again if you drop it: " +
-		"fix or remove the value in Redis"
+		"correct the value in Redis"
 }
 
 // isCollectionItem reports whether the change writes an item of a page, or deletes the surplus row of a removed item.
