@@ -24,7 +24,8 @@ type listener struct {
 // channelPrefix returns the prefix of every client's Pub/Sub channel.
 func (c *Client) channelPrefix() string { return c.cfg.Prefix + "wake:" }
 
-// Delays before resubscribing.
+// Delays before resubscribing. If the cluster node with the subscription hangs, handoffs on any node can take about a
+// second until the client has resubscribed.
 const (
 	minListenPause     = 100 * time.Millisecond
 	maxListenPause     = 2 * time.Second
