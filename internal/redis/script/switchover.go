@@ -3,6 +3,7 @@ package script
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -83,10 +84,11 @@ func IsPrimary(do func(name string, args ...string) (any, error)) bool {
 		return err == nil
 	}
 
-	reply, err := do("HELLO") // needs no permission, but Redis 6.2
-	if err != nil {
-		reply, _ = do("ROLE") // an error leaves the role unknown
+	if reply, err := do("HELLO"); err == nil { // needs no permission, but Redis 6.2
+		return slices.Contains(Texts(reply), "master")
 	}
 
-	return slices.Contains(Texts(reply), "master")
+	reply, _ := do("INFO", "replication") // the documented ACL rules don't allow ROLE
+	info, _ := reply.(string)
+	return strings.Contains(info, "role:master")
 }

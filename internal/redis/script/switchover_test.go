@@ -47,6 +47,7 @@ func TestSwitchoverLimitsItsCost(t *testing.T) {
 	}
 }
 
+// HELLO requires an argument before Redis 6.2: https://redis.io/commands/hello/
 func TestIsPrimary(t *testing.T) {
 	noShebang := replyError("ERR Error compiling script (new function): user_script:1: unexpected symbol near '#'")
 	noHello := replyError("ERR wrong number of arguments for 'hello' command")
@@ -60,8 +61,9 @@ func TestIsPrimary(t *testing.T) {
 		{name: "broken connection", replies: map[string]any{"EVAL": io.EOF, "HELLO": []any{"role", "master"}}},
 		{name: "Redis 6.2 primary", replies: map[string]any{"EVAL": noShebang, "HELLO": []any{"role", "master"}}, want: true},
 		{name: "Redis 6.2 replica", replies: map[string]any{"EVAL": noShebang, "HELLO": []any{"role", "replica"}}},
-		{name: "Redis 6.0 primary", replies: map[string]any{"EVAL": noShebang, "HELLO": noHello, "ROLE": []any{"master"}}, want: true},
-		{name: "unknown role", replies: map[string]any{"EVAL": noShebang, "HELLO": noHello, "ROLE": replyError("NOPERM x")}},
+		{name: "Redis 6.0 primary", replies: map[string]any{"EVAL": noShebang, "HELLO": noHello, "INFO": "role:master\r\n"}, want: true},
+		{name: "Redis 6.0 replica", replies: map[string]any{"EVAL": noShebang, "HELLO": noHello, "INFO": "role:slave\r\nmaster_port:1\r\n"}},
+		{name: "unknown role", replies: map[string]any{"EVAL": noShebang, "HELLO": noHello, "INFO": replyError("NOPERM x")}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
