@@ -48,7 +48,8 @@
 //
 // If a single address replies as a replica, the Conn tests it on a separate connection, at most twice a
 // second. Once new connections reach a primary, the pool replaces its old ones as they become free,
-// without failing a command. The test uses Options.Dialer, but no hooks.
+// without interrupting a command. The test uses Options.Dialer, but no hooks. If you set MaxActiveConns,
+// keep MinIdleConns well below it, or go-redis can return ErrPoolExhausted while it refills the pool.
 //
 // With Sentinel, set the timeouts below, because a failed host may also be running the Sentinel that
 // go-redis uses. go-redis spends up to ReadTimeout finding another Sentinel. DialTimeout must be longer

@@ -67,24 +67,25 @@ func reachesPrimary(ctx context.Context, o *redis.Options) bool {
 	})
 }
 
-// A pooledConn is go-redis's *pool.Conn. That type is internal, so only a type parameter can stand for it.
+// A pooledConn is go-redis's internal *pool.Conn. As a constraint, it would break the build if go-redis changed a method.
 type pooledConn interface {
 	GetID() uint64 // monotonically increasing
 	SetUsedAt(time.Time)
 }
 
 // A retireHook is a pool.PoolHook that keeps a pool from reusing old connections. It never interrupts a command.
-type retireHook[C pooledConn] struct {
+// C stands for *pool.Conn, which can't be imported.
+type retireHook[C any] struct {
 	lastRetiredID atomic.Uint64
 	pools         sync.Map // set of the pools that have this hook
 }
 
 // newRetireHook uses its argument only to infer C.
-func newRetireHook[C pooledConn](C) *retireHook[C] { return new(retireHook[C]) }
+func newRetireHook[C any](C) *retireHook[C] { return new(retireHook[C]) }
 
 // retireAll retires the connections of the pool in *field. field is the zero Value if there is no such pool.
 func (h *retireHook[C]) retireAll(field reflect.Value) {
-	if !field.IsValid() {
+	if !field.IsValid() || !reflect.TypeFor[C]().Implements(reflect.TypeFor[pooledConn]()) {
 		return
 	}
 
@@ -97,7 +98,8 @@ func (h *retireHook[C]) retireAll(field reflect.Value) {
 		field.Elem().MethodByName("AddPoolHook").Call([]reflect.Value{reflect.ValueOf(h)})
 	}
 
-	_ = pool.Filter(func(conn C) bool {
+	_ = pool.Filter(func(c C) bool {
+		conn := any(c).(pooledConn)
 		h.lastRetiredID.Store(max(h.lastRetiredID.Load(), conn.GetID()))
 		conn.SetUsedAt(time.Unix(0, 0)) // an idle one then exceeds ConnMaxIdleTime, which go-redis doesn't log
 		return false                    // true would also close a connection that is in use
@@ -108,7 +110,7 @@ var errRetired = errors.New("goredisconn: the connection predates a switchover")
 
 // OnGet matters if ConnMaxIdleTime is disabled. The pool logs the error, closes the connection and picks another.
 func (h *retireHook[C]) OnGet(_ context.Context, conn C, isNew bool) (accept bool, err error) {
-	if !isNew && conn.GetID() <= h.lastRetiredID.Load() {
+	if !isNew && any(conn).(pooledConn).GetID() <= h.lastRetiredID.Load() {
 		return false, errRetired
 	}
 
@@ -117,7 +119,7 @@ func (h *retireHook[C]) OnGet(_ context.Context, conn C, isNew bool) (accept boo
 
 // OnPut closes a retired connection once its command has finished.
 func (h *retireHook[C]) OnPut(_ context.Context, conn C) (shouldPool, shouldRemove bool, err error) {
-	isRetired := conn.GetID() <= h.lastRetiredID.Load()
+	isRetired := any(conn).(pooledConn).GetID() <= h.lastRetiredID.Load()
 	return !isRetired, isRetired, nil
 }
 
