@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -76,18 +75,17 @@ func TestCodeNamesAreUnique(t *testing.T) {
 	}
 }
 
+// The manual groups the codes by area, so their order is up to the page.
 func TestManualListsAllCodes(t *testing.T) {
 	t.Parallel()
-	const path = "../../../../docs/reference/doctor.md"
-	const header = "| Code | Warning |\n|---|---|\n"
-	page, err := os.ReadFile(path)
+	page, err := os.ReadFile("../../../../docs/reference/doctor.md")
 	require.NoError(t, err)
-	prose, _, _ := strings.Cut(string(page), header)
+	_, section, _ := strings.Cut(string(page), "\n## Codes\n")
 
-	var table strings.Builder
 	for _, known := range knownCodes {
-		fmt.Fprintf(&table, "| `%s%s` | %s |\n", known.name, known.subject, known.meaning)
+		row := fmt.Sprintf("\n| `%s%s` | %s |\n", known.name, known.subject, known.meaning)
+		assert.Equal(t, strings.Count(section, row), 1, "the page needs this row once", row)
 	}
 
-	clitest.AssertGoldenAt(t, path, prose+header+table.String())
+	assert.Equal(t, strings.Count(section, "\n| `"), len(knownCodes), "the page needs one row per code")
 }

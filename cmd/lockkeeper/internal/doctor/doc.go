@@ -7,5 +7,5 @@
 // capture. Diagnose does no I/O: each check is a function from facts to findings. A fact that couldn't be read has its
 // zero value, and checks that depend on it report neither a problem nor success.
 //
-// The checks are listed in docs/operations/redis.md#doctor, which a test keeps in sync.
+// The checks are listed in docs/reference/doctor.md#checks, which a test keeps in sync.
 package doctor
