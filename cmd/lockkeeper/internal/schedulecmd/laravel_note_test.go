@@ -55,7 +55,7 @@ func TestCheckNotesLaravelScheduler(t *testing.T) {
 func TestLaravelEntryInTheManualOverlapsAndFinishes(t *testing.T) {
 	testcost.Long(t, "the polls for background processes")
 	clitest.RequireProgram(t, "timeout")
-	manual := clitest.ReadFile(t, "../../../../docs/reference/schedule.md")
+	manual := clitest.ReadFile(t, "../../../../docs/reference/crontabs.md")
 	entry := regexp.MustCompile(`(?m)^\* \* \* \* \* (.* schedule:run .*)$`).FindStringSubmatch(manual)
 	require.Len(t, entry, 2)
 	app := t.TempDir()
