@@ -179,11 +179,11 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 		return nil
 	}
 
-	mayHaveCalledFunction := false
+	var calls string // the preceding statements that may switch the role through a function
 	for i, stmt := range s.parsed {
 		updated := stmt.UpdatedTables()
 		if len(updated) == 0 && stmt.At(stmt.Verb).Is("SELECT", "CALL") && stmt.Has("(") {
-			mayHaveCalledFunction = true
+			calls += stmt.Rewrite(func(int, usersql.Token) string { return "NULL" }) + ";"
 		}
 		secured, err := s.db.server.findSecured(ctx, q, updated...)
 		if err != nil {
@@ -197,10 +197,13 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 			if hiddenErr == nil {
 				continue
 			}
-			if mayHaveCalledFunction {
-				// That function may use set_config too, so this and all later statements may run as another role.
-				if canSwitch, err := s.db.server.canSwitchRole(ctx, q); err != nil || canSwitch {
+			if calls != "" {
+				maySwitch, err := s.db.server.maySwitchRole(ctx, q, calls, t.quotedName)
+				if err != nil {
 					return err
+				}
+				if maySwitch {
+					continue
 				}
 			}
 			return usersql.InStatement(i, hiddenErr)

@@ -262,28 +262,51 @@ func TestPolicyCheckStopsWhereTheRoleMayChange(t *testing.T) {
 	t.Parallel()
 	const (
 		join     = "GRANT @role_other TO @role"
+		noPolicy = join + "; DROP POLICY p ON t;"
 		lockByID = "SELECT pg_advisory_xact_lock(:id)"
 	)
+	switched := []string{"SELECT enter()", updateByID, "SELECT leave()"}
 	tests := []struct {
 		name, setup string
 		statements  []string
 		hidden      string // the command that the error names, or "" if the row is updated
 	}{
-		{name: "function", setup: join, statements: []string{"SELECT enter()", updateByID, "SELECT leave()"}},
+		{name: "function", setup: join, statements: switched},
 		{name: "procedure", setup: join, statements: []string{"CALL enter_now()", updateByID, "SELECT leave()"}},
 		{name: "update before the function", setup: join, statements: []string{updateByID, "SELECT enter()"}, hidden: "SELECT"},
 		{name: "no function", setup: join, statements: []string{"SELECT FROM t WHERE id = :id FOR UPDATE", updateByID}, hidden: "SELECT"},
-		{name: "no other role", statements: []string{lockByID, updateByID}, hidden: "SELECT"},
-		{name: "only a predefined role", setup: "GRANT pg_monitor TO @role", statements: []string{lockByID, updateByID}, hidden: "SELECT"},
+		{name: "SET ROLE", setup: join, statements: []string{`SELECT * FROM public."Become" ()`, updateByID, "SELECT leave()"}},
+		{name: "setting as an argument", setup: join, statements: []string{"SELECT PUT('role', other())", updateByID, "SELECT leave()"}},
+		{name: "role owns the table", setup: noPolicy + "ALTER TABLE t OWNER TO @role_other", statements: switched},
+		{name: "role bypasses policies", setup: noPolicy + "ALTER ROLE @role_other BYPASSRLS", statements: switched},
+		{name: "policy of the role's group", setup: join + "; GRANT @role_group TO @role_other; ALTER POLICY p ON t TO @role_group", statements: switched},
+		{name: "no other role", statements: switched, hidden: "SELECT"},
+		{name: "built-in function", setup: join, statements: []string{lockByID, updateByID}, hidden: "SELECT"},
+		{name: "IN list", setup: join, statements: []string{"SELECT FROM t WHERE id IN (:id) FOR UPDATE", updateByID}, hidden: "SELECT"},
+		{name: "function keeps the role", setup: join, statements: []string{"SELECT other()", updateByID}, hidden: "SELECT"},
+		{name: "function sets a tenant", setup: join, statements: []string{"SELECT put('app.tenant', 'a')", updateByID}, hidden: "SELECT"},
+		{name: "role has no policy", setup: noPolicy, statements: switched, hidden: "SELECT"},
+		{name: "role can only read", setup: noPolicy + "CREATE POLICY p ON t FOR SELECT TO @role_other USING (true)", statements: switched, hidden: "SELECT"},
+		{name: "policies apply to the owner", setup: noPolicy + "ALTER TABLE t OWNER TO @role_other, FORCE ROW LEVEL SECURITY", statements: switched, hidden: "SELECT"},
+		{
+			name:       "role has no policy for a later table",
+			setup:      join + "; CREATE TABLE u (LIKE t); GRANT ALL ON u TO PUBLIC; ALTER TABLE u ENABLE ROW LEVEL SECURITY",
+			statements: []string{"SELECT enter()", updateByID, "UPDATE u SET n = 1 WHERE id = :id", "SELECT leave()"},
+			hidden:     "SELECT",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newSecuredDB(t)
-			s.exec("ALTER ROLE @role NOINHERIT; REVOKE @role_group FROM @role; GRANT ALL ON t TO @role_other;"+tt.setup,
+			s.exec("ALTER ROLE @role NOINHERIT; REVOKE @role_group FROM @role; GRANT ALL ON t TO @role_other",
 				enableSecurity, "CREATE POLICY p ON t TO @role_other USING (true)",
 				"CREATE FUNCTION enter() RETURNS text LANGUAGE sql AS $$SELECT set_config('role', '@role_other', true)$$",
 				"CREATE FUNCTION leave() RETURNS text LANGUAGE sql AS $$SELECT set_config('role', 'none', true)$$",
-				"CREATE PROCEDURE enter_now() LANGUAGE sql AS $$SELECT enter()$$")
+				"CREATE PROCEDURE enter_now() LANGUAGE sql AS $$SELECT enter()$$",
+				`CREATE FUNCTION "Become"() RETURNS void LANGUAGE plpgsql AS $$BEGIN SET LOCAL ROLE @role_other; END$$`,
+				"CREATE FUNCTION put(text, text) RETURNS text LANGUAGE sql AS $$SELECT set_config($1, $2, true)$$",
+				"CREATE FUNCTION other() RETURNS text LANGUAGE sql AS $$SELECT '@role_other'$$",
+				tt.setup)
 
 			s.assertHidden(s.statements(tt.statements...).Probe(t.Context(), s.pool), tt.hidden, "probe")
 			s.assertHidden(s.run(1, tt.statements...), tt.hidden, "run")

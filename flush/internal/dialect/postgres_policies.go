@@ -34,11 +34,22 @@ const postgresHasRows = `EXISTS (
   SELECT FROM (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text))) AS r (id)
   WHERE pg_stat_get_live_tuples(id) > 0 OR (pg_relation_size(id) > 0 AND pg_stat_get_tuples_inserted(id) = 0))`
 
-// postgresOtherRoleQuery tests whether the session's user is a member of another role. Predefined roles don't count,
-// because every database owner is a member of one. Since PostgreSQL 16, a membership can forbid SET ROLE.
-const postgresOtherRoleQuery = `SELECT EXISTS (
-  SELECT FROM pg_roles WHERE rolname <> session_user AND rolname !~ '^pg_' AND pg_has_role(session_user, oid,
-    CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END))`
+// postgresRoleSwitchQuery tests whether the SQL in $1 may switch to a role that can update table $2. It looks for SET
+// ROLE or set_config('role', ...) in the user-defined functions that $1 calls, directly or through others. Since
+// PostgreSQL 16, a membership can forbid SET ROLE.
+const postgresRoleSwitchQuery = `WITH RECURSIVE called (source) AS (
+  SELECT $1::text UNION SELECT pg_get_functiondef(p.oid)
+  FROM called, regexp_matches(source, '([[:alnum:]_$]+)"?[[:space:]]*[(]', 'g') AS m, pg_proc AS p
+  WHERE proname IN (m[1]::name, lower(m[1])::name) AND prokind IN ('f', 'p') AND pronamespace <> 'pg_catalog'::regnamespace)
+SELECT (bool_or(source ~* 'set[[:space:]]+((local|session)[[:space:]]+)?role')
+    OR bool_or(source ~* 'set_config') AND bool_or(source ~* '''role'''))
+  AND EXISTS (SELECT FROM pg_roles AS r, pg_class AS t WHERE t.oid = to_regclass($2::text)
+    AND pg_has_role(session_user, r.oid, CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
+    AND (rolsuper OR rolbypassrls OR pg_has_role(r.oid, relowner, 'USAGE') AND NOT relforcerowsecurity OR (
+      SELECT bool_or(polcmd IN ('r', '*')) AND bool_or(polcmd IN ('w', '*')) FROM pg_policy, unnest(polroles) AS named
+      WHERE polrelid = t.oid AND polpermissive AND polqual IS NOT NULL
+        AND CASE WHEN named = 0 THEN true ELSE pg_has_role(r.oid, named, 'USAGE') END)))
+FROM called`
 
 func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...string) ([]securedTable, error) {
 	if len(quotedNames) == 0 {
@@ -76,9 +87,9 @@ func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) er
 	return query(ctx, q, scan, postgresPoliciesQuery, t.quotedName)
 }
 
-func (postgres) canSwitchRole(ctx context.Context, q Queryer) (canSwitch bool, err error) {
-	err = query(ctx, q, scanInto(&canSwitch), postgresOtherRoleQuery)
-	return canSwitch, err
+func (postgres) maySwitchRole(ctx context.Context, q Queryer, calls, quotedName string) (maySwitch bool, err error) {
+	err = query(ctx, q, scanInto(&maySwitch), postgresRoleSwitchQuery, calls, quotedName)
+	return maySwitch, err
 }
 
 // searchRows runs in a savepoint. Rolling that back undoes the timeout, the row lock and any failure.
