@@ -6,7 +6,7 @@
 //   - A partial round skips the entries that the worker has already written.
 //
 // By default, every round is full. With Mapping.Recheck, the rounds that follow a full one are partial until that much
-// time has passed, or until there is a doubt about the rows. The key is then due.
+// time has passed, or until a drain, a pause, a failed pass or a takeover casts doubt on the rows. The key is then due.
 //
 // A full round follows even if the key stops changing, because a partial round stores a digest that matches no value
 // (ledger.PartialSuffix). Only this worker's scans expect that suffix, and only until the key is due. Any other scan,
