@@ -90,7 +90,7 @@ func (r *Report) recap(states []monitor.State, name string) []string {
 
 // recapBelow is recap for a screen that starts at the given line. It has the first state with its fix, and one line for
 // each other state. Those lines take up at most a third of the screen, and end with a count if that isn't enough.
-// A verdict follows, unless the first state is OK or has recovery options, which makes it a verdict itself.
+// A one-line verdict comes last.
 func (r *Report) recapBelow(top int, states []monitor.State, name string) []string {
 	isShown := func(state monitor.State) bool {
 		return slices.ContainsFunc(r.rows, func(row placedRow) bool { return row.line >= top && row.shows(state) })
@@ -101,12 +101,12 @@ func (r *Report) recapBelow(top int, states []monitor.State, name string) []stri
 		lines = r.Fit(states[0].Recap(name)...)
 	}
 
-	var verdict []string
-	if states[0].Name != monitor.StateOK && states[0].Decision == nil {
-		verdict = []string{r.shorten(verdictOn(states))}
+	if states[0].Name == monitor.StateOK && len(lines) == 1 {
+		return lines // it is a verdict already
 	}
 
-	freeRows := r.Height - promptRows - r.countRows(lines...) - len(verdict)
+	verdict := r.shorten(verdictOn(states))
+	freeRows := r.Height - promptRows - r.countRows(lines...) - r.countRows(verdict)
 	maxRows := max(1, min(freeRows, r.Height/3))
 	others := slices.DeleteFunc(monitor.WithoutImplied(states[1:]), isShown)
 	listed := others
@@ -122,7 +122,7 @@ func (r *Report) recapBelow(top int, states []monitor.State, name string) []stri
 		lines = append(lines, fmt.Sprintf("and %d more problems; see above", omitted))
 	}
 
-	return append(lines, verdict...)
+	return append(lines, verdict)
 }
 
 // shorten truncates a line to the terminal's width.
@@ -136,6 +136,10 @@ func (r *Report) shorten(line string) string {
 
 // verdictOn counts and names states, as in "verdict: 1 problem, 2 notices (RUN FAILED, JOB PAUSED)".
 func verdictOn(states []monitor.State) string {
+	if states[0].Name == monitor.StateOK {
+		return "verdict: OK"
+	}
+
 	var problems, notices int
 	var names []string
 	for _, state := range monitor.WithoutImplied(states) {

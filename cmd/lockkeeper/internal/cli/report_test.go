@@ -80,9 +80,41 @@ func TestRecapOmitsProblemsThatVisibleRowsShow(t *testing.T) {
 
 			lines := r.recap(tt.states, "nightly")
 
-			isVerdict := func(line string) bool { return strings.HasPrefix(line, "verdict: ") }
-			assert.Equal(t, isVerdict(lines[len(lines)-1]), tt.states[0].Decision == nil, "ends with a verdict")
-			assert.SliceEqual(t, slices.DeleteFunc(lines, isVerdict), tt.want)
+			assert.SliceEqual(t, lines, append(tt.want, verdictOn(tt.states)))
+		})
+	}
+}
+
+func TestTallReportEndsWithVerdict(t *testing.T) {
+	options := &monitor.Decision{Summary: "halted", Choices: []monitor.Choice{{When: "Resume it.", Cost: "Nothing is lost."}}}
+	details := monitor.Fix{Advice: "see:", Command: "lockkeeper flush status views"}
+	for _, tt := range []struct {
+		name  string
+		state monitor.State
+		want  string
+	}{
+		{name: "healthy", state: monitor.State{Name: monitor.StateOK, Text: "all is well"}, want: "\nOK: all is well\n"},
+		{
+			name:  "healthy after a data loss",
+			state: monitor.State{Name: monitor.StateOK, Text: "views lost data", Do: details},
+			want:  " lockkeeper flush status views\nverdict: OK\n",
+		},
+		{
+			name:  "recovery options",
+			state: monitor.State{Name: monitor.StateRestored, Decision: options, Fails: true, IsHalt: true},
+			want:  " Nothing is lost.\nverdict: 1 problem (RESTORED)\n",
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			states := []monitor.State{tt.state}
+			terminal := Layout{Width: 80, Height: 24}
+			r := Report{Layout: terminal, Lines: terminal.States(states)}
+			r.Add(slices.Repeat([]string{"detail"}, terminal.Height)...)
+			var out strings.Builder
+
+			assert.NoError(t, r.Print(&Screen{Out: &out}, states, "views"))
+
+			assert.True(t, strings.HasSuffix(out.String(), tt.want), out.String())
 		})
 	}
 }
