@@ -111,14 +111,28 @@ func TestDoubtDoesNotHideFailure(t *testing.T) {
 	assert.Equal(t, Strictness(true).Apply(failure, []State{{Name: StateUnmarked}}), failure)
 }
 
-func TestMissingRowsOutrankAPauseExceptInPipes(t *testing.T) {
-	status := withMissingRows()
-	status.Pauses = []flush.Pause{{By: "ann"}}
-	job := NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)
+func TestMissingRowsOutrankAManualPauseExceptInPipes(t *testing.T) {
+	for _, tt := range []struct {
+		name         string
+		pause        flush.Pause
+		piped, shown string
+	}{
+		{name: "job", pause: flush.Pause{By: "ann"}, piped: StatePaused, shown: StateRowsMissing},
+		{name: "mapping", pause: flush.Pause{Table: "post", By: "ann"}, piped: StateMapping, shown: StateRowsMissing},
+		{name: "automatic", pause: flush.Pause{Table: "post", Auto: true}, piped: StateMapping, shown: StateMapping},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			status := withMissingRows()
+			status.Pauses = []flush.Pause{tt.pause}
+			job := NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)
+			overview := overviewOf(job)
 
-	summary := overviewOf(job).Summary()
+			summary := overview.Summary()
 
-	assert.Equal(t, summary[0].Name, StatePaused, "piped")
-	assert.Equal(t, ByUrgency(summary)[0].Name, StateRowsMissing)
-	assert.Equal(t, job.BriefStatus().Word, "rows missing")
+			assert.Equal(t, summary[0].Name, tt.piped, "piped")
+			assert.Equal(t, ByUrgency(summary)[0].Name, tt.shown)
+			assert.Equal(t, job.BriefStatus().State, tt.shown)
+			assert.Equal(t, overview.Check().OK, tt.piped == StatePaused, "only a paused job passes the check")
+		})
+	}
 }

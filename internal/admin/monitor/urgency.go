@@ -38,11 +38,19 @@ func (s State) urgency() urgency {
 	return noteworthy
 }
 
-func compareUrgency(a, b State) int { return cmp.Compare(a.urgency(), b.urgency()) }
-
-// ByUrgency returns a copy of states, most urgent first. States of equal urgency keep their order.
+// ByUrgency returns a copy of states, most urgent first. States of equal urgency keep their order. A mapping that an
+// operator paused fails a check, but ranks like any other pause if rows are missing.
 func ByUrgency(states []State) []State {
-	return slices.SortedStableFunc(slices.Values(states), compareUrgency)
+	areRowsMissing := slices.ContainsFunc(states, func(s State) bool { return s.Name == StateRowsMissing })
+	rank := func(s State) urgency {
+		if areRowsMissing && s.Name == StateMapping && s.Decision == nil { // a manual pause has no recovery options
+			return noteworthy
+		}
+
+		return s.urgency()
+	}
+
+	return slices.SortedStableFunc(slices.Values(states), func(a, b State) int { return cmp.Compare(rank(a), rank(b)) })
 }
 
 // mainState returns the most urgent of a job's own states and of the schedule's failures that affect it.
@@ -58,12 +66,12 @@ func (s *Schedule) mainState(job string) State {
 		return State{Name: StateOK}
 	}
 
-	return slices.MinFunc(states, compareUrgency)
+	return ByUrgency(states)[0]
 }
 
 // mainState returns the job's most urgent state. A healthy job's routine delay counts as OK.
 func (s *Flush) mainState() State {
-	state := slices.MinFunc(s.Summary(), compareUrgency)
+	state := ByUrgency(s.Summary())[0]
 	isHealthy := s.Health().OK
 	if state.IsRoutine() && isHealthy {
 		return State{Name: StateOK}
