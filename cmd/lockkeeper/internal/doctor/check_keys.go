@@ -74,8 +74,8 @@ func (k *Keys) locksWithoutTTL() []Finding {
 func (f *Facts) unattendedJobs() []Finding {
 	var findings []Finding
 	for _, job := range f.Keys.UnattendedJobs {
-		if job.Since < time.Minute {
-			continue // a worker may be about to start
+		if job.Since < time.Minute || f.rejectsWrites() {
+			continue // a worker may be about to start, or unable to acquire its lock
 		}
 
 		findings = append(findings, Finding{

@@ -188,3 +188,27 @@ func TestNotesAboutTheJobComeFirst(t *testing.T) {
 		})
 	}
 }
+
+func TestNoAdviceToStartAWorkerWhileRedisRejectsWrites(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name       string
+		reply      string
+		wantAdvice int
+	}{
+		{name: "failed snapshot", reply: "MISCONF Redis is configured to save RDB snapshots"},
+		{name: "maxmemory", reply: "OOM command not allowed when used memory > 'maxmemory'."},
+		{name: "another error", reply: "ERR unknown command 'evalsha'", wantAdvice: 2},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			facts := healthy()
+			addFlushJob(facts).Status.Processes = nil
+			facts.Keys.UnattendedJobs = []UnattendedJob{{Job: "players", Changes: 2, Since: time.Hour}}
+			facts.Trials = Trials{Lock: rejectedTrial("acquire", tt.reply)}
+
+			report := printed(t, Diagnose(facts), cli.Layout{Width: 80})
+
+			assert.Equal(t, strings.Count(report, "start a worker"), tt.wantAdvice, report)
+		})
+	}
+}
