@@ -74,7 +74,7 @@ func (k *Keys) locksWithoutTTL() []Finding {
 func (f *Facts) unattendedJobs() []Finding {
 	var findings []Finding
 	for _, job := range f.Keys.UnattendedJobs {
-		if job.Since < time.Minute || f.rejectsWrites() {
+		if job.Since < time.Minute || f.rejectsReports() {
 			continue // a worker may be about to start, or unable to acquire its lock
 		}
 

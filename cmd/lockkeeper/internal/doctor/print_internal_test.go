@@ -197,7 +197,8 @@ func TestNoAdviceToStartAWorkerWhileRedisRejectsWrites(t *testing.T) {
 		wantAdvice int
 	}{
 		{name: "failed snapshot", reply: "MISCONF Redis is configured to save RDB snapshots"},
-		{name: "maxmemory", reply: "OOM command not allowed when used memory > 'maxmemory'."},
+		{name: "too few replicas", reply: "NOREPLICAS Not enough good replicas to write."},
+		{name: "a worker frees memory", reply: "OOM command not allowed when used memory > 'maxmemory'.", wantAdvice: 2},
 		{name: "another error", reply: "ERR unknown command 'evalsha'", wantAdvice: 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
