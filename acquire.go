@@ -27,6 +27,9 @@ import (
 // Try blocks for at most 3 s. On a slow link, waiting for replicas can add up to 6 s. The deadline of ctx limits
 // both, but canceling ctx does not interrupt an in-flight request. If Redis does not respond within 500 ms, Try
 // retries in case of a failover, unless 2,000 calls are already retrying.
+//
+// If the TTL minus the safety margin is below 3 s, Try gives up after that time, because a later grant would
+// be useless.
 func (l *Lock) Try(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, acquireMode{until: core.Never})
 }

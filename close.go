@@ -25,7 +25,8 @@ import (
 // with its TTL even if its work is still running.
 //
 // If Redis is unavailable, Close retries all pending releases until ctx's deadline, or for about 10 s if it has none.
-// That includes the cleanup after a failed acquire. Each lock that remains is logged once, and expires with its TTL.
+// That includes the cleanup after a failed acquire. It returns earlier if the locks have expired. Each lock that
+// remains is logged once, and expires with its TTL.
 //
 // During an outage, a client without a lease may also have something to clean up:
 //

@@ -30,7 +30,8 @@ const maxExecArgs = 4000
 // The reply is nil, an int64, a string or a []any of these. It passes through Lua, so integers are exact only up to
 // 2^53.
 //
-// Exec never sends the command twice. The error indicates whether it ran:
+// Exec waits for Redis for at most 3 s, and returns sooner if the lease ends. It never sends the command twice. The
+// error indicates whether it ran:
 //
 //   - [ErrLost], [ErrNotHeld], [ErrClosed], [ErrInvalid] or a context error alone: nothing was written.
 //   - [*ReplyError]: Redis rejected the command.

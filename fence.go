@@ -32,6 +32,8 @@ func (f Fence) String() string { return strconv.FormatUint(uint64(f), 10) }
 //
 // If the lease has lost its lock, the error matches [ErrLost]. Values of seen above 2^52 are not Lockkeeper tokens
 // and are rejected.
+//
+// RaiseFence waits for Redis for a quarter of the TTL, up to 9 s, and returns sooner if the lease ends.
 func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	if l.parts != nil {
 		return invalidf("a multi-lock lease has no fencing token: select one lock with Lease.Of")

@@ -48,7 +48,8 @@ func WithMaxWait(d time.Duration) Option {
 // limit. [Lease.Extend] doesn't move this limit; use [WithExpiry] for that.
 //
 // After d, the lease is lost even if Redis is healthy. The work has the safety margin to stop, which is TTL/10 unless
-// Config.Margin is set. The client then releases the lock, whether or not Release was called.
+// Config.Margin is set. The client then releases the lock, whether or not Release was called. Release frees it
+// sooner, and so does [Client.Close] if no work is running under the lease.
 //
 // If the holder crashes, the lock expires a few seconds after d plus the margin, or after its TTL if that is sooner.
 // The full TTL always applies to adopted locks and to TTLs up to [DefaultTTL].

@@ -30,7 +30,8 @@ import (
 // be passed.
 //
 // The lock is not renewed in transit, and expires after ttl unless it is adopted. ttl has the same limits as
-// Config.TTL, and can't exceed Config.FailoverPause if that is set.
+// Config.TTL, and can't exceed Config.FailoverPause if that is set. Waiters can take up to a second to detect the
+// expiry.
 //
 // Pass cancels the lease's contexts, including the one from [Lock.Do], so use a different context to send the ticket.
 // A later Release does nothing, and Do returns its function's result.
@@ -105,6 +106,8 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 // After any other error, Adopt rolls back, and the ticket stays valid for the rest of its TTL. If Redis is
 // unresponsive, the rollback is retried in the background, and other clients may get ErrLost in the meantime. If the
 // outage outlasts the adopted lock's TTL, both the lock and the ticket expire.
+//
+// Adopt waits for Redis for at most 3 s per lock, or for the TTL minus the safety margin if that is shorter.
 func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lease, error) {
 	all, err := c.parseTicket(ticket, opts)
 	if err != nil {
