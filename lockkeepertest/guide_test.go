@@ -35,6 +35,20 @@ func cleanUp(ctx context.Context, locks *lockkeeper.Client, removeOldFiles func(
 	return err
 }
 
+func sendHourly(ctx context.Context, locks *lockkeeper.Client, send func(context.Context) error) error {
+	err := locks.Mutex("digest").TryDo(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
+		if err := send(ctx); err != nil {
+			return err // releases the lock, so the next call retries
+		}
+		_, err := lease.Pass(context.WithoutCancel(ctx), time.Hour) // keeps the lock for an hour
+		return err
+	})
+	if errors.Is(err, lockkeeper.ErrSkipped) {
+		return nil // in progress, or sent in the last hour
+	}
+	return err
+}
+
 func consume(ctx context.Context, locks *lockkeeper.Client, handleNext func(context.Context) error) error {
 	lease, err := locks.Mutex("worker").Acquire(ctx)
 	if err != nil {
@@ -185,6 +199,51 @@ func TestGuidesReleaseAfterAPanic(t *testing.T) {
 
 			err := example(t.Context(), locks, func(context.Context) error { panic("a bug") })
 			t.Errorf("returned %v, want a panic", err)
+		})
+	}
+}
+
+func TestGuideSendsHourlyAndRetriesFailures(t *testing.T) {
+	errSend := errors.New("the mail server is down")
+	tests := []struct {
+		name      string
+		firstErr  error
+		isCutOff  bool // the caller's context is canceled as the first send ends
+		wait      time.Duration
+		wantAgain bool
+	}{
+		{name: "a success blocks a repeat", wait: time.Hour - time.Second},
+		{name: "so does a success whose caller has given up", isCutOff: true, wait: time.Hour - time.Second},
+		{name: "the block ends after an hour", wait: time.Hour + time.Second, wantAgain: true},
+		{name: "a failure blocks nothing", firstErr: errSend, wantAgain: true},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
+				first, err := lockkeeper.New(locks.Conn(), lockkeeper.Config{})
+				require.NoError(t, err)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+
+				err = sendHourly(ctx, first, func(context.Context) error {
+					if tt.isCutOff {
+						cancel()
+					}
+					return tt.firstErr
+				})
+				assert.ErrorIs(t, err, tt.firstErr)
+				assert.NoError(t, first.Close(t.Context())) // that process exits
+				time.Sleep(tt.wait)
+
+				sentAgain := false
+				err = sendHourly(t.Context(), locks, func(context.Context) error {
+					sentAgain = true
+					return nil
+				})
+
+				assert.NoError(t, err)
+				assert.Equal(t, sentAgain, tt.wantAgain)
+			})
 		})
 	}
 }
