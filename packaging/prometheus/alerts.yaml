@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: Redis is not responding to Lockkeeper
           description: Locks can't be acquired, changes are not being flushed, and the state of all jobs is unknown.
-          runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/redis.md#doctor
+          runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/doctor.md
       - alert: LockkeeperRedisUnreadable
         expr: min without (part) (lockkeeper_readable) == 0 unless lockkeeper_redis_up == 0
         for: 1m

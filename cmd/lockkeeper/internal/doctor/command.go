@@ -40,7 +40,7 @@ standbys. For a flush job, doctor compares the mappings with the tables and a sa
 The checks take a few seconds. Doctor acquires, renews and releases a randomly named lock, tests
 failover flags before recommending them, and deletes its test keys. It also reports what it was
 not allowed to check, such as the settings of a managed service.
-For the list of checks, see docs/operations/redis.md#doctor.
+For the list of checks, see docs/reference/doctor.md.
 
 Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis is unreachable.
 With --strict, warnings also exit with 1, unless you accept them with --ignore. Notes never do.
