@@ -146,6 +146,8 @@ func (e *Engine) readWriteOrder(ctx context.Context) (configguard.WriteOrder, er
 // RetryParked marks parked keys as dirty again, repeating the original update or delete, and returns the number
 // marked. Each key stays parked until it is flushed. Keys that are already dirty or aren't parked are skipped.
 // Retrying a consumed entry can overwrite newer values. See Parked.MayOverwrite.
+//
+// Consumed entries are retried oldest first, and Redis keys in no particular order.
 func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 	names := lists.Map(list, func(p Parked) string { return p.Name() })
 	return e.job.Ledger.RetryParked(ctx, names)

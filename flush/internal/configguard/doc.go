@@ -39,4 +39,11 @@
 //
 // A hash can hold a total next to its delta, such as likes and new_likes. If a mapping consumes individual hash fields,
 // a similar name therefore counts only if it looks like a typo, or if the missing field would erase the column.
+//
+// # Excepted keys and renamed jobs
+//
+// A mapping that copies the excepted keys of a take mapping is paused if it is added later, or in another job.
+//
+// A renamed job waits for the workers of the old one to stop. A killed worker still counts as running for 10 s, so a
+// drain of the new job can fail until shortly after that.
 package configguard

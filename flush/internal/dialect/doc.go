@@ -54,4 +54,24 @@
 //   - An insert omits a new NOT NULL column. On PostgreSQL and SQLite, the rows are parked instead if a trigger, a
 //     function, a procedure or a Mapping.Func inserts them. On PostgreSQL, they are also parked after an INSERT ...
 //     SELECT without a column list, for a domain's constraint, if a trigger may compute the column, and on version 11.
+//
+// # When now() is in UTC
+//
+// Column defaults and triggers normally evaluate now() in the database's time zone. They use UTC in these cases:
+//
+//   - A plain mirror writes to a versioned table.
+//   - The trigger is deferred.
+//   - A text or date value is written to a column with a time zone.
+//   - On PostgreSQL, a timestamp is written to a text column, or a text value to a composite type.
+//   - On MariaDB and MySQL, a TIMESTAMP column is mapped and the UTC offset exceeds 13 hours. With a smaller offset,
+//     local time can lag a daylight saving change by up to 10 s.
+//
+// # Codes that a trigger must not raise
+//
+// These count as server or table errors, even if a trigger raises them to reject one row:
+//
+//   - PostgreSQL: 25006, 40001, 40P01, 42703, 42883, 42P01, 53100, 53200, 53300, 55P03, and the codes that start with
+//     08, 57P or 58.
+//   - MariaDB and MySQL: 1205, 1213, 1290, 1792, 1836 and 3572. With a SQLSTATE other than 45000, a custom MYSQL_ERRNO
+//     can also be mistaken for the server's own error.
 package dialect

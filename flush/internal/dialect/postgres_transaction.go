@@ -16,6 +16,9 @@ var postgresHasIdleTimeout = fmt.Sprintf(
 
 // beginWithTimeouts sets only the idle timeout, because limitWaits sets the lock timeout of each write. A local setting
 // needs no privilege, and works behind a pooler.
+//
+// A pool saves the extra round trip if its sessions have an idle timeout of at most 30 s. On MariaDB and MySQL, where
+// there can be two, the sessions also need an innodb_lock_wait_timeout of at most 5 s.
 func (postgres) beginWithTimeouts(
 	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, _ time.Duration,
 ) (*sql.Tx, sqltx.EndFunc, error) {

@@ -48,6 +48,7 @@ func (b *sqliteBinding) encodeParameter(v any) any {
 
 // SQLite has no decimal type. Text keeps all of a decimal's digits, but sorts after every number and equals none.
 // A decimal parameter is therefore sent as text, and converted according to what the statement does with it.
+// A search with = or IN matches the number or the exact text, and json_object gets a number with every digit.
 
 // A decimalUse is what a statement does with a decimal.
 type decimalUse int

@@ -87,6 +87,9 @@
 //  7. All keys are written again. GoOn for a take-only job, whose lost entries show in the staging logs.
 //  8. With AdoptDatabase, the job moves to that database.
 //
+// On MariaDB and MySQL, a worker also notices when a dump that is being restored later replaces a mapped table. It then
+// writes all Redis keys again, or reports the loss of consumed entries.
+//
 // One incident can match several rows. For the stored formats, see dialect.Checkpoint and the ledger package's
 // control_fields.go.
 package guard

@@ -11,4 +11,6 @@
 // A full round follows even if the key stops changing, because a partial round stores a digest that matches no value
 // (ledger.PartialSuffix). Only this worker's scans expect that suffix, and only until the key is due. Any other scan,
 // including that of an older release, sees a change.
+//
+// Recheck saves less beyond 50,000 small Redis keys, or as the worker's entry cache fills.
 package recheck
