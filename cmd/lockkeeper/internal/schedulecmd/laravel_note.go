@@ -39,6 +39,6 @@ func findLaravelScheduler(j *config.Command) *Finding {
 	return &Finding{
 		Problem:     "runs don't overlap as they do under cron",
 		Consequence: "a slow task makes schedule:run skip the tasks of later minutes",
-		Remedy:      remedy + "; see docs/reference/schedule.md#laravels-scheduler",
+		Remedy:      remedy + "; see docs/reference/crontabs.md#laravels-scheduler",
 	}
 }
