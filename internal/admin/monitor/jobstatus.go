@@ -67,7 +67,7 @@ func (j ScheduledJob) healthyStatus(age Age, runs []schedule.Run) Status {
 		return Status{Mark: MarkNote, Word: "retrying", Since: text.Countdown(job.Retry, j.Schedule.At), Detail: detail}
 	case hasSucceeded:
 		return Status{Mark: MarkGood, Word: "OK", Since: age.phrase()}
-	case job.Latest != nil: // the next leader is about to replace the run
+	case job.Latest != nil: // the next leader is about to replace the run, so it doesn't count as failed
 		return Status{Mark: MarkRun, Word: "restarting", Detail: j.lastSuccess(runs)}
 	case job.Done:
 		return Status{Word: "done", Detail: "Redis has no record of its result"}

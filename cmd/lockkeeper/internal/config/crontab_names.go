@@ -47,6 +47,7 @@ type CronLine struct {
 // Identical lines with different variables also get a hash of the variables. Any remaining duplicates are numbered.
 //
 // These names apply to new jobs. Package schedulecmd preserves the names of jobs that already exist in Redis.
+// So schedule check shows these names, whereas schedule ls shows those in use. Commands with --crontab accept either.
 func (r *crontabReader) nameJobs() {
 	jobs := r.schedule.Jobs
 	r.describeLines()

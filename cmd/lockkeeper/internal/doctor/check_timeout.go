@@ -51,6 +51,7 @@ func (d detector) neededTTL(timeout time.Duration) time.Duration {
 }
 
 // checkSlowFailover reports a timeout under which leases can expire before a failover completes.
+// The advice includes the extra 2 s of neededTTL, but the decision to warn doesn't.
 func (f *Facts) checkSlowFailover(d detector, timeout time.Duration) []Finding {
 	// The first third of the TTL passes before a renewal starts, and lockkeeper run reserves the last third for stopping
 	// its command.
