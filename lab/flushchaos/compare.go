@@ -233,9 +233,12 @@ var expressions = map[sqlfence.Dialect]*strings.Replacer{
 	sqlfence.SQLite: strings.NewReplacer("{price}", "price", "{active}", "active", "{seen}", "seen", "{doc}", "doc"),
 	sqlfence.Postgres: strings.NewReplacer("{price}", "price::text", "{active}", "active::int", "{doc}", "doc::text",
 		"{seen}", `to_char(seen AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`),
-	sqlfence.MariaDB: strings.NewReplacer("{price}", "CAST(price AS CHAR)", "{active}", "active", "{doc}", "doc",
-		"{seen}", "DATE_FORMAT(seen, '%Y-%m-%dT%H:%i:%s.%fZ')"),
+	sqlfence.MariaDB: mysqlExpressions,
+	sqlfence.MySQL:   mysqlExpressions,
 }
+
+var mysqlExpressions = strings.NewReplacer("{price}", "CAST(price AS CHAR)", "{active}", "active", "{doc}", "doc",
+	"{seen}", "DATE_FORMAT(seen, '%Y-%m-%dT%H:%i:%s.%fZ')")
 
 // stored reads all rows of the database.
 func stored(ctx context.Context, kind sqlfence.Dialect, db *sql.DB) (rows, error) {
