@@ -132,7 +132,9 @@ func TestUpdateOfHiddenTablePausesItsMapping(t *testing.T) {
 			s.assertHidden(s.update(missingID), tt.write, "generated update")
 			s.assertHidden(s.run(missingID, updateByID), tt.write, "sql")
 			s.assertHidden(s.run(missingID, "WITH u AS (UPDATE ONLY public.T SET n = 1 WHERE id = :id) SELECT"), tt.write, "WITH")
-			s.assertHidden(s.run(missingID, "MERGE INTO t USING (SELECT) AS v ON id = :id WHEN MATCHED THEN UPDATE SET n = 1"), tt.write, "MERGE")
+			if hasMerge := storetest.PostgresMajor(t, s.owner) >= 15; hasMerge { // https://www.postgresql.org/docs/15/release-15.html
+				s.assertHidden(s.run(missingID, "MERGE INTO t USING (SELECT) AS v ON id = :id WHEN MATCHED THEN UPDATE SET n = 1"), tt.write, "MERGE")
+			}
 			s.assertHidden(s.db.ProbeWrite(t.Context(), s.pool, s.table), tt.probe, "probe")
 			s.assertHidden(s.statements(updateByID).Probe(t.Context(), s.pool), tt.probe, "probe of sql")
 		})
