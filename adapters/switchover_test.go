@@ -23,6 +23,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 const (
@@ -146,6 +147,7 @@ func countRefusals(t *testing.T, send func() error) (refusals int) {
 // go-redis replaces only the connection that was refused, and only for READONLY: see isBadConn in
 // https://github.com/redis/go-redis/blob/v9.20.0/error.go. Rueidis and redigo replace none.
 func TestSwitchoverWithFullPool(t *testing.T) {
+	testcost.Long(t, "a switchover for each client and wording")
 	t.Parallel()
 	requests := map[string]func(context.Context, lockkeeper.Conn) error{"script": write, "WAIT": writeAndWait}
 	for wording, reword := range wordings {
@@ -241,6 +243,7 @@ func TestSwitchoverMovesPipelines(t *testing.T) {
 }
 
 func TestLastingReplicaKeepsPool(t *testing.T) {
+	testcost.Long(t, "repeated checks of a replica")
 	t.Parallel()
 	for client, open := range fullPools {
 		t.Run(client, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -261,6 +262,7 @@ func TestStatementsThatNeedNoOtherPolicyStillRun(t *testing.T) {
 // SET ROLE requires that the session's user is a member of the role:
 // https://www.postgresql.org/docs/current/sql-set-role.html
 func TestPolicyCheckStopsWhereTheRoleMayChange(t *testing.T) {
+	testcost.Long(t, "a database and roles for each case")
 	t.Parallel()
 	const (
 		join     = "GRANT @role_other TO @role"

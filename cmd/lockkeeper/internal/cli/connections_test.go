@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // After a burst, a few connections stay open, including the subscription. No later request gets a closed one.
@@ -72,6 +73,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 // Redis sends its error before it has read a command, and disconnects. With TLS, it only disconnects. See
 // acceptCommonHandler in https://github.com/redis/redis/blob/7.0/src/networking.c.
 func TestErrorNamesMaxclients(t *testing.T) {
+	testcost.Long(t, "retries against a full server")
 	t.Parallel()
 	for name, start := range map[string]func(t *testing.T) string{
 		"one server": func(t *testing.T) string {
