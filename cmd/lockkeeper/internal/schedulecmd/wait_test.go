@@ -48,8 +48,9 @@ func (f *fleet) startWaits(stopArgs ...string) waits {
 	w.trigger, _ = start("trigger slow --wait")
 	f.waitForStatus("the job runs", func(s *status) bool { return s.Jobs[0].Running != nil })
 	w.logs, w.printed = start("logs slow --follow")
+	redistest.WaitFor(f.t, "the job ignores SIGTERM", func() bool { return w.printed() == "first\n" })
 	w.stop, stopOutput = start("stop slow", stopArgs...)
-	redistest.WaitFor(f.t, "the commands wait", func() bool { return w.printed() == "first\n" && stopOutput() != "" })
+	redistest.WaitFor(f.t, "stop waits", func() bool { return stopOutput() != "" })
 	return w
 }
 
