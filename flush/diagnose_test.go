@@ -411,6 +411,19 @@ func TestExpiryRemedyCoversDecreasingCounters(t *testing.T) {
 	assert.Contains(t, fmt.Sprint(findings), "from its row and then set merge: max, which discards smaller values (merge: replace if the counter can decrease)")
 }
 
+// A scan with a limit on deletes still deletes the rows of expired keys without missing: delete.
+func TestExpiryRemedyNamesBothSettingsThatDeleteRows(t *testing.T) {
+	t.Parallel()
+	mapping := copyToArticles("views int64")
+	mapping.Write = flush.Upsert
+	mapping.Missing = flush.Delete
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mapping)
+	createArticles(env)
+	sendForEachID(env, "HSET a:# views 1; EXPIRE a:# 600")
+
+	assert.Contains(t, fmt.Sprint(diagnoseJob(env)), "remove missing: delete and any deletes setting under scan")
+}
+
 func TestDiagnoseNotesMissingPermissions(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"scan", "pttl"} {

@@ -115,6 +115,10 @@ func TestChoicesApplyToTheJob(t *testing.T) {
 			status:   flush.Status{Members: trouble("dropped_tables"), Mappings: counter},
 			commands: []string{"", "run --migrate --adopt-database"}, text: StateRestored,
 		},
+		"a restore of dropped tables": {
+			status:   flush.Status{Members: trouble("dropped_tables"), Mappings: counter},
+			commands: []string{"", "run --migrate --adopt-database"}, text: "drop them, or they are written twice",
+		},
 		"another meaning": {
 			status:   flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, ChangesMeaning: true}}},
 			commands: []string{"check --tables", "resume --table t"},

@@ -59,7 +59,8 @@ func TestMissingColumnGetsNoAdviceToMigrate(t *testing.T) {
 
 			state := flushWithStatus(flush.Status{Pauses: []flush.Pause{pause}}).States[0]
 
-			const advice = "add the column to the table, or else edit the config file and restart the workers"
+			const advice = "set a lock timeout, because ALTER TABLE can block other queries, and add the column to the table; " +
+				"or else edit the config file and restart the workers"
 			assert.Equal(t, state.Do.String(), advice)
 			assert.Contains(t, state.Decision.Choices[0].When, advice)
 			assert.Equal(t, state.Decision.Choices[0].Command, "")

@@ -95,10 +95,16 @@ func (s *Flush) listChoicesOfTables(fallback string) []Choice {
 		cost = fmt.Sprintf("This discards %d parked %s, so first save whatever parked show can still display.", s.Parked, s.ParkedNoun())
 	}
 
+	restoreCost := changesWait
+	if mayTake(s.mappings) {
+		restoreCost = "This discards entries parked since the backup, so first save whatever parked show can still display. " +
+			"Those that you have retried since then are parked again: drop them, or they are written twice."
+	}
+
 	return []Choice{
 		{
-			When: "If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.",
-			Cost: changesWait,
+			When: "If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The worker needs no restart.",
+			Cost: restoreCost + s.announceRestored("If entries were consumed since the backup"),
 		},
 		{
 			When:    "If no restore is in progress and you have no backup, continue with new tables. Use this " + s.origin.fileOrGo("command", "setting") + " only once, for one worker.",
@@ -149,7 +155,7 @@ func (s *Flush) classifyTrouble(trouble, source string) (name string, do Fix) {
 func (s *Flush) suggestForDroppedTables(fallback string) Fix {
 	do := "restore the lockkeeper_* tables from a backup and exclude them from schema migrations; without a backup, "
 	if s.Parked > 0 && s.Polls {
-		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.origin.Command("parked ls"), s.Parked, s.ParkedNoun())
+		do = fmt.Sprintf("save what %s still shows of %d parked %s, then %s", s.origin.Command("parked ls"), s.Parked, s.ParkedNoun(), do)
 	}
 
 	return s.origin.suggest(do+"start a worker once with", fallback)

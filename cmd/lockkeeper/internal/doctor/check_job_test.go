@@ -70,6 +70,7 @@ jobs:
 
 	assertFinding(t, report, "job", doctor.Note, "a: /nowhere/report isn't on this host")
 	assertFinding(t, report, "job", doctor.Warning, "b: the command acquires db again")
+	assertFinding(t, report, "job", doctor.Warning, "must run alone, remove the job's semaphore")
 	assertFinding(t, report, "job", doctor.Note, "d: the $ in env TOKEN is used literally")
 	assertFinding(t, report, "job", doctor.Note, "no job uses the semaphore spare")
 	assertFinding(t, report, "job", doctor.Note, `no timeout for "a", "d"`)

@@ -325,6 +325,6 @@ func TestStatusSaysHowToRecoverFromRenamedColumn(t *testing.T) {
 	awaitStatus(env, "the mapping is paused", func(s *jobStatus) bool { return s.State == monitor.StateMapping })
 
 	status := env.Flush("status").Stdout
-	assert.Contains(t, status, "add the column to the table, or else edit the config file and restart the workers")
+	assert.Contains(t, status, "add the column to the table; or else edit the config file and restart the workers")
 	assert.NotContains(t, status, "flush migrate")
 }

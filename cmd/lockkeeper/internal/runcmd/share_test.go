@@ -160,7 +160,7 @@ func TestNestedRunDetectsDeadlockOnSharedLock(t *testing.T) {
 	s.run("c -- LOCKKEEPER run --shared c -- true").Assert(t, cli.ExitUsage, "", certain)
 
 	s.acquire(s.locks.Shared("d"))
-	s.run("--shared d -- LOCKKEEPER run d -- true").Assert(t, cli.ExitUsage, "", certain)
+	s.run("--shared d -- LOCKKEEPER run d -- true").Assert(t, cli.ExitUsage, "", certain+"; make the outer lock exclusive")
 
 	s.acquire(s.locks.Semaphore("e", 2))
 	s.run("--slots 2 e -- LOCKKEEPER run --slots 2 e -- true").Assert(t, cli.ExitUsage, "", possible)

@@ -209,7 +209,12 @@ func (r *lockedRun) checkDeadlock(q *lockkeeper.Queue) error {
 			risk = "can't accept another holder right now, so waiting could deadlock"
 		}
 
-		return cli.Usagef("%q is already held by an outer lockkeeper command, and %s; remove the nested lockkeeper run", r.name, risk)
+		remedy := "remove the nested lockkeeper run"
+		if !r.isSharer() && monitor.IsSharer(hold.Holder) { // only the nested command excludes other holders
+			remedy = "make the outer lock exclusive, then " + remedy
+		}
+
+		return cli.Usagef("%q is already held by an outer lockkeeper command, and %s; %s", r.name, risk, remedy)
 	}
 
 	return nil
