@@ -421,7 +421,7 @@ func TestExpiryRemedyNamesBothSettingsThatDeleteRows(t *testing.T) {
 	createArticles(env)
 	sendForEachID(env, "HSET a:# views 1; EXPIRE a:# 600")
 
-	assert.Contains(t, fmt.Sprint(diagnoseJob(env)), "remove missing: delete and any deletes setting under scan")
+	assert.Contains(t, fmt.Sprint(diagnoseJob(env)), "remove missing: delete and the scan's deletes setting, if any")
 }
 
 func TestDiagnoseNotesMissingPermissions(t *testing.T) {

@@ -98,7 +98,7 @@ func (s *Flush) listChoicesOfTables(fallback string) []Choice {
 	restoreCost := changesWait
 	if mayTake(s.mappings) {
 		restoreCost = "This discards entries parked since the backup, so first save whatever parked show can still display. " +
-			"Those that you have retried since then are parked again: drop them, or they are written twice."
+			"Entries that you have retried since the backup are parked again: drop them, or they are written twice."
 	}
 
 	return []Choice{
