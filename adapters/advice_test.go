@@ -74,7 +74,10 @@ func TestSentinelAdviceNamesTheSettingToChange(t *testing.T) {
 	for _, a := range adapters {
 		t.Run(a.name+", without Config.Sentinel", func(t *testing.T) {
 			var cfg lockkeeper.Config
-			assert.Contains(t, logOfNew(t, a.sentinel(t, s.Name, s.Addrs()), cfg), "Config.Sentinel")
+
+			_, err := lockkeeper.New(a.sentinel(t, s.Name, s.Addrs()), cfg)
+
+			assert.ErrorContains(t, err, "Config.Sentinel is missing")
 			assert.NotContains(t, logOfNew(t, a.single(t, serverAddr), cfg), "Config.Sentinel")
 		})
 	}

@@ -121,7 +121,7 @@ func startContenders(t *testing.T, adapter string, open func() lockkeeper.Conn) 
 	c := &contenders{adapter: adapter, name: hashTag + t.Name() + " " + adapter, served: make(chan int, 4)}
 	for i := range c.locks {
 		var err error
-		c.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()})
+		c.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl(), UnsafeFailover: true})
 		require.NoError(t, err)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -440,7 +440,7 @@ func openIdle(t *testing.T, open func(adapter) lockkeeper.Conn) idleClients {
 func (idle idleClients) assertFindPrimary(t *testing.T) {
 	t.Helper()
 	for name, conn := range idle {
-		locks, err := lockkeeper.New(conn, lockkeeper.Config{})
+		locks, err := lockkeeper.New(conn, lockkeeper.Config{UnsafeFailover: true})
 		require.NoError(t, err)
 
 		began := time.Now()

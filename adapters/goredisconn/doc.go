@@ -62,6 +62,8 @@
 //		ReadTimeout:   time.Second,
 //	})
 //
+// Pass the same name and addresses in lockkeeper.Config.Sentinel, or lockkeeper.New returns an error.
+//
 // # Timeouts
 //
 // A call returns by its context's deadline, regardless of the client's options. ReadTimeout and

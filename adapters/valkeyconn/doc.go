@@ -36,7 +36,7 @@
 //
 // When the address points to a new server or a cluster promotes a new primary, the Conn reconnects to
 // it. The Pub/Sub subscription moves too. With Sentinel, use [ForSentinel] to set the required
-// timeouts.
+// timeouts, and set lockkeeper.Config.Sentinel.
 //
 // After a switchover behind a single address, the Conn closes the idle connections to the old primary in
 // the pool for blocking commands. Through a wrapper of the client, it closes them only one at a time,

@@ -80,7 +80,7 @@ func ForSentinel(option valkey.ClientOption) valkey.ClientOption {
 }
 
 // UsesSentinel reports whether the client finds its primary through Sentinel. If so, lockkeeper.New
-// warns unless Config.Sentinel is set.
+// requires Config.Sentinel.
 func (c *Conn) UsesSentinel() bool { return c.client.Mode() == valkey.ClientModeSentinel }
 
 // TimeoutAdvice implements lockkeeper.TimeoutAdviser.

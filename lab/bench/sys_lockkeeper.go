@@ -64,7 +64,8 @@ func openLockkeeperOnRueidis(options rueidis.ClientOption, config configFunc) fu
 }
 
 func newLockkeeper(conn lockkeeper.Conn, application sharedSession, cfg lockkeeper.Config, done func()) (session, error) {
-	cfg.Logger = slog.New(slog.DiscardHandler) // some systems omit Config.Sentinel on purpose
+	cfg.UnsafeFailover = cfg.Sentinel == nil // the benchmarks measure both modes
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	locks, err := lockkeeper.New(conn, cfg)
 	if err != nil {
 		done()

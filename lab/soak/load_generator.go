@@ -37,7 +37,7 @@ func generatorAdapters(topology string) []string {
 
 // generateLoad makes the calls of a load generator until ctx ends, and writes down how they have gone.
 func (w *worker) generateLoad(ctx context.Context, link *link, logger *slog.Logger) (err error) {
-	w.client, err = lockkeeper.New(link.conn, lockkeeper.Config{Prefix: generatorPrefix + w.Adapter + ":", Logger: logger})
+	w.client, err = lockkeeper.New(link.conn, lockkeeper.Config{Prefix: generatorPrefix + w.Adapter + ":", UnsafeFailover: true, Logger: logger})
 	if err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ func (w *worker) serveScenes(ctx context.Context, conn lockkeeper.Conn, logger *
 
 func (w *worker) configFor(s *scene, logger *slog.Logger) lockkeeper.Config {
 	cfg := lockkeeper.Config{TTL: sceneTTL, FailoverPause: s.Pause, Label: w.Name, Logger: logger}
+	cfg.UnsafeFailover = s.Replicas != configSentinel
 	switch s.Replicas {
 	case configReplicas:
 		cfg.Replicas = 1

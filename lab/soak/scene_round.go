@@ -110,7 +110,7 @@ func (r *round) awaitPause(ctx context.Context, scenes ...*scene) error {
 	}
 	defer link.close()
 
-	client, err := lockkeeper.New(link.conn, lockkeeper.Config{TTL: scenePause, FailoverPause: scenePause})
+	client, err := lockkeeper.New(link.conn, lockkeeper.Config{TTL: scenePause, FailoverPause: scenePause, UnsafeFailover: true})
 	if err != nil {
 		return err
 	}

@@ -168,7 +168,7 @@ func (w *worker) serve(ctx context.Context) error {
 	defer conn.close()
 
 	w.client, err = lockkeeper.New(conn, lockkeeper.Config{
-		TTL: 500 * time.Millisecond, FailoverPause: w.Pause, Label: w.Name, Logger: logger,
+		TTL: 500 * time.Millisecond, FailoverPause: w.Pause, UnsafeFailover: true, Label: w.Name, Logger: logger,
 	})
 	if err != nil {
 		return err

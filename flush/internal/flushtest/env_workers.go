@@ -47,6 +47,7 @@ func (env *Env) StartWorker(name string, sink flush.Sink, change func(*flush.Con
 func (env *Env) NewLocks(cfg lockkeeper.Config) *lockkeeper.Client {
 	env.T.Helper()
 	cfg.TTL = cmp.Or(env.TTL, time.Hour)
+	cfg.UnsafeFailover = true // the tests with Sentinel kill the primary
 	locks, err := lockkeeper.New(env.Conn, cfg)
 	require.NoError(env.T, err)
 	env.T.Cleanup(func() {

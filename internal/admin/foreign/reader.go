@@ -36,7 +36,11 @@ func (r *Reader) Queue(ctx context.Context, key string, maxWaiters int) (lockkee
 		return queues[0], nil
 	}
 
-	unprefixed, err := lockkeeper.New(r.locks.Conn(), lockkeeper.Config{Prefix: lockkeeper.NoPrefix, Logger: slog.New(slog.DiscardHandler)})
+	unprefixed, err := lockkeeper.New(r.locks.Conn(), lockkeeper.Config{
+		Prefix:         lockkeeper.NoPrefix,
+		UnsafeFailover: true, // this client only reads
+		Logger:         slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		return lockkeeper.Queue{}, err
 	}

@@ -67,6 +67,6 @@ func (a *App) LockConfig(conn lockkeeper.Conn, cfg lockkeeper.Config) lockkeeper
 
 func (c *Conn) sentinelConfig() *lockkeeper.Sentinel { return c.sentinel }
 
-// UsesSentinel suppresses the library's advice to set Config.Sentinel, which users of the binary can't follow. LockConfig
-// sets it for every command except demo and bench, whose locks protect nothing.
+// UsesSentinel keeps lockkeeper.New from requiring Config.Sentinel. LockConfig sets it for every client whose locks
+// protect something, which leaves out demo, bench and the client that only reads metrics.
 func (*Conn) UsesSentinel() bool { return false }
