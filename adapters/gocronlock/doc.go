@@ -40,6 +40,9 @@
 //     TTL.
 //   - An Elector isn't told which job is due, so a new leader with a slow clock can repeat the last
 //     tick.
+//   - A Locker isn't told which tick is due. With gocron.WithLimitConcurrentJobs and LimitModeWait, a
+//     busy process asks for the lock late, and repeats ticks that another process has already run. Use
+//     LimitModeReschedule, or an Elector.
 //   - A job with gocron.WithStartImmediately runs every time a process starts.
 //   - Lock errors are reported only to gocron.AfterLockError listeners. Election errors reach no
 //     listener; call [Elector.IsLeader] to see them.
