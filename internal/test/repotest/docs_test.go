@@ -126,8 +126,7 @@ func TestCodeInDocumentsIsCompiled(t *testing.T) {
 func TestPackagesHaveAnExample(t *testing.T) {
 	for path, text := range readAll(t, func(name string) bool { return name == "doc.go" }) {
 		dir := filepath.Dir(path)
-		isDeprecated := strings.Contains(text, "\n// Deprecated: ")
-		if strings.Contains(dir, "internal") || strings.HasPrefix(dir, "lab") || isDeprecated {
+		if strings.Contains(dir, "internal") || strings.HasPrefix(dir, "lab") {
 			continue
 		}
 		assert.Contains(t, text, "\n//\t", path+" must have an example")
