@@ -28,14 +28,11 @@ func savedAs(t *testing.T, text string) map[string]string {
 	t.Helper()
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
 	return map[string]string{
-		"with a BOM":                  "\uFEFF" + text,
-		"by Notepad":                  "\uFEFF" + crlf,
-		"with CR":                     strings.ReplaceAll(text, "\n", "\r"),
-		"with Ctrl-Z":                 crlf + "\x1A",
-		"as UTF-16":                   encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), crlf),
-		"as big-endian UTF-16":        encode(t, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), text),
-		"as UTF-16 without a BOM":     encode(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), text),
-		"as big-endian without a BOM": encode(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), text),
+		"with a BOM":           "\uFEFF" + text,
+		"by Notepad":           "\uFEFF" + crlf,
+		"with CR":              strings.ReplaceAll(text, "\n", "\r"),
+		"as UTF-16":            encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), crlf),
+		"as big-endian UTF-16": encode(t, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), text),
 	}
 }
 
@@ -102,11 +99,11 @@ func TestFileEncodingDoesNotAffectResults(t *testing.T) {
 
 func TestUnsupportedEncodingIsRejectedWithPosition(t *testing.T) {
 	latin := encode(t, charmap.Windows1252, savedSchedule)
-	utf16 := encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a")
+	utf16 := encode(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), savedSchedule)
 	for _, tt := range []struct{ name, text, want string }{
 		{name: "Windows-1252", text: latin, want: ":7:17: invalid UTF-8 byte 0xFC; save the file as UTF-8\n"},
 		{name: "NUL", text: "schedule: nightly\r\njobs:\x00\r\n", want: ":2:6: unexpected NUL byte; save the file as UTF-8\n"},
-		{name: "truncated UTF-16", text: utf16 + "b", want: ":1:1: invalid UTF-8 byte 0xFF"},
+		{name: "UTF-16 without a BOM", text: utf16, want: ":1:2: unexpected NUL byte; save the file as UTF-8\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := clitest.WriteFile(t, "nightly.yaml", tt.text)

@@ -10,7 +10,7 @@ import (
 func toDate(s, example string) (any, error) {
 	text := dateOnly(s)
 	date, ok := parseDate(text)
-	if !ok || date.year == 0 {
+	if !ok || date.Year() == 0 {
 		return nil, fmt.Errorf("%s is not a date such as %s", quote(s), example)
 	}
 	return text, nil
@@ -30,39 +30,16 @@ func dateOnly(s string) string {
 	return s
 }
 
-// A civilDate is a date without a time zone.
-type civilDate struct{ year, month, day int }
-
 // parseDate parses a date such as 2006-01-02, and checks that it exists. It accepts the year 0, because a
 // timestamp's zone can move it into the year 1.
-func parseDate(s string) (civilDate, bool) {
-	if len(s) != len(time.DateOnly) || !hasDateSeparators(s, '-') {
-		return civilDate{}, false
-	}
-
-	year, ok := parseDigits(s[:4], 9999)
-	if !ok {
-		return civilDate{}, false
-	}
-	month, ok := parseDigits(s[5:7], 12)
-	if !ok || month == 0 {
-		return civilDate{}, false
-	}
-	day, ok := parseDigits(s[8:], daysIn(year, month))
-	if !ok || day == 0 {
-		return civilDate{}, false
-	}
-	return civilDate{year: year, month: month, day: day}, true
+func parseDate(s string) (time.Time, bool) {
+	date, err := time.Parse(time.DateOnly, s)
+	return date, err == nil
 }
 
 // hasDateSeparators reports whether s has separator where 2006-01-02 has dashes. s must have at least 8 bytes.
 func hasDateSeparators(s string, separator byte) bool {
 	return s[len("2006")] == separator && s[len("2006-01")] == separator
-}
-
-// daysIn returns how many days a month has: the last one is the day before the next month.
-func daysIn(year, month int) int {
-	return time.Date(year, time.Month(month)+1, 0, 0, 0, 0, 0, time.UTC).Day()
 }
 
 // parseDigits parses a fixed-width field of a date or time, such as "07". It reports whether the field has

@@ -103,8 +103,7 @@ func (f *timestampFields) parseWallTime() (wallTime, bool) {
 		return 0, false
 	}
 
-	asUTC := time.Date(date.year, time.Month(date.month), date.day, hour, minute, second, 0, time.UTC)
-	return wallTime(asUTC.Unix()), true
+	return wallTime(date.Unix() + int64(3600*hour+60*minute+second)), true
 }
 
 // parseFraction converts the digits after the decimal point to nanoseconds. It needs at least one digit, and

@@ -1,3 +1,3 @@
 // Package textfile reads user-supplied text files. It normalizes the differences between editors, shells and operating
-// systems: byte order marks, UTF-16, line endings and a trailing Ctrl-Z.
+// systems: byte order marks, UTF-16 and line endings.
 package textfile

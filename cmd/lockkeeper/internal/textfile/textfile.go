@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // MaxBytes is the size limit for config, password and certificate files.
@@ -25,11 +26,25 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, e.Message)
 }
 
-// Read reads a file of at most maxBytes, converting UTF-16 to UTF-8 and line endings to LF. Other encodings are left
-// unchanged; use CheckEncoding to reject them.
+// Read reads a file of at most maxBytes, converting UTF-16 with a byte order mark to UTF-8, and line endings to LF. Other
+// encodings are left unchanged; use CheckEncoding to reject them.
 func Read(r io.Reader, maxBytes int64) ([]byte, error) {
 	data, err := readAll(r, maxBytes)
-	return normalizeNewlines(decode(data)), err
+	if err != nil {
+		return nil, err
+	}
+
+	// Either character could end up in a command or a value that the user never wrote.
+	const replacement, ctrlZ = "\uFFFD", "\x1A"
+	text := decode(data)
+	if bytes.Contains(text, []byte(replacement)) && !bytes.Contains(data, []byte(replacement)) {
+		return nil, errors.New("invalid UTF-16; save the file as UTF-8")
+	}
+	if bytes.HasSuffix(text, []byte(ctrlZ)) {
+		return nil, errors.New("the file ends in a Ctrl-Z character (0x1A); remove it")
+	}
+
+	return normalizeNewlines(text), nil
 }
 
 // CheckEncoding returns an error for the first NUL or invalid UTF-8 byte in text, or nil.
@@ -131,49 +146,10 @@ func readAll(r io.Reader, maxBytes int64) ([]byte, error) {
 	return data, err
 }
 
-// decode converts UTF-16 to UTF-8, and strips a byte order mark and a trailing Ctrl-Z. Other encodings are left
-// unchanged.
+// decode strips a byte order mark, and converts the UTF-16 that it announces to UTF-8. Anything else is left unchanged.
 func decode(data []byte) []byte {
-	if order, ok := utf16Order(data); ok && len(data)%2 == 0 {
-		text, err := unicode.UTF16(order, unicode.UseBOM).NewDecoder().Bytes(data)
-		if err == nil && !bytes.ContainsRune(text, utf8.RuneError) {
-			data = text
-		}
-	}
-
-	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
-	if utf8.Valid(data) {
-		data = bytes.TrimSuffix(data, []byte{ctrlZ})
-	}
-
-	return data
-}
-
-// ctrlZ is the DOS end-of-file marker, which some Windows programs still write.
-const ctrlZ = 0x1A
-
-// utf16Order detects UTF-16 and returns its byte order. Without a byte order mark, the text must begin with two ASCII
-// characters.
-func utf16Order(data []byte) (order unicode.Endianness, ok bool) {
-	if len(data) < 2 {
-		return unicode.BigEndian, false
-	}
-
-	zero := func(i int) bool { return data[i] == 0 }
-	switch {
-	case data[0] == 0xFE && data[1] == 0xFF:
-		return unicode.BigEndian, true
-	case data[0] == 0xFF && data[1] == 0xFE:
-		return unicode.LittleEndian, true
-	case len(data) < 4:
-		return unicode.BigEndian, false
-	case zero(0) && !zero(1) && zero(2) && !zero(3):
-		return unicode.BigEndian, true
-	case !zero(0) && zero(1) && !zero(2) && zero(3):
-		return unicode.LittleEndian, true
-	}
-
-	return unicode.BigEndian, false
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // invalid UTF-16 becomes U+FFFD, not an error
+	return text
 }
 
 // normalizeNewlines converts CRLF and CR line endings to LF.

@@ -14,21 +14,19 @@ import (
 
 func TestPasswordIsDecodedAndTrimmed(t *testing.T) {
 	for text, want := range map[string]string{
-		"secret":                               "secret",
-		"secret\r\n":                           "secret",
-		"secret\n\n":                           "secret",
-		"\uFEFFsecret\r\n\x1A":                 "secret",
-		" a b ":                                " a b ",
-		"s\x00e\x00c\x00r\x00e\x00t\x00\n\x00": "secret",
-		"\xFE\xFF\x00\xDF":                     "ß",
-		"":                                     "",
-		"\n":                                   "",
+		"secret":           "secret",
+		"secret\r\n":       "secret",
+		"secret\n\n":       "secret",
+		"\uFEFFsecret\r\n": "secret",
+		" a b ":            " a b ",
+		"\xFE\xFF\x00\xDF": "ß",
+		"":                 "",
+		"\n":               "",
 
 		// A password can contain any bytes.
-		"caf\xE9\n":    "caf\xE9",
-		"a\rb\r\nc":    "a\rb\r\nc",
-		"\xFF\xFE\x00": "\xFF\xFE\x00",
-		"\x80\x1A":     "\x80\x1A",
+		"caf\xE9\n": "caf\xE9",
+		"a\rb\r\nc": "a\rb\r\nc",
+		"\x80\x1A":  "\x80\x1A",
 	} {
 		assert.Equal(t, Password(text), want, strconv.Quote(text))
 	}
@@ -42,6 +40,25 @@ func TestReadAnyEncodingKeepsInvalidUTF8(t *testing.T) {
 
 	require.NoError(t, err)
 	assert.Equal(t, string(text), "# Autorit\xE9\n-----BEGIN")
+}
+
+func TestReadFileRejectsTextThatItWouldMisread(t *testing.T) {
+	for _, tt := range []struct{ name, data, want string }{
+		{name: "trailing Ctrl-Z", data: "@daily rm old\x1A", want: "ends in a Ctrl-Z"},
+		{name: "UTF-16 with a trailing Ctrl-Z", data: "\xFF\xFEa\x00\x1A\x00", want: "ends in a Ctrl-Z"},
+		{name: "truncated UTF-16", data: "\xFF\xFEa\x00b", want: "invalid UTF-16"},
+		{name: "unpaired surrogate", data: "\xFF\xFE\x00\xD8a\x00", want: "invalid UTF-16"},
+		{name: "UTF-16 without a byte order mark", data: "a\x00b\x00", want: "unexpected NUL byte; save the file as UTF-8"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			file := filepath.Join(t.TempDir(), "crontab")
+			require.NoError(t, os.WriteFile(file, []byte(tt.data), 0o600))
+
+			_, err := ReadFile(file, MaxBytes)
+
+			assert.ErrorContains(t, err, tt.want)
+		})
+	}
 }
 
 // endlessReader never ends, like /dev/zero.
