@@ -41,7 +41,7 @@ func exportPauses(stored map[string]ledger.Pause) []Pause {
 		p := stored[name]
 
 		// Change identifies the config change that awaits confirmation. A worker sets such a pause, but stores it
-		// without Auto, because earlier releases end automatic pauses on any config change.
+		// without Auto, because any config change ends an automatic pause.
 		changesMeaning := p.Change != ""
 		pauses = append(pauses, Pause{
 			Table:          name,
@@ -61,6 +61,8 @@ func exportPauses(stored map[string]ledger.Pause) []Pause {
 //
 // It works without a database, but needs a sink from [NewSQL] to detect a first pass that would delete most rows or
 // erase a column.
+//
+// PreviewPauses serves the lockkeeper command, and is not a stable API.
 func (e *Engine) PreviewPauses(ctx context.Context) ([]Pause, error) {
 	return e.previewPauses(ctx, e.sink)
 }

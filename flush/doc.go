@@ -120,13 +120,14 @@
 //   - A custom data store: [Sink], [Term], [Row] and [Class].
 //   - Tests or custom leader election: [Engine.Begin], [Session] and [Engine.Lead].
 //
-// The rest of the API, with its option and result types, supports the lockkeeper command and its dashboard:
+// These, with their option and result types, do the work of the lockkeeper command:
 //
-//   - init, check and plan: [Draft], [Describe], [CheckMappings], [Names], [DefaultBatchOf], [Engine.Plan] and
-//     [Engine.PreviewPauses].
-//   - migrate and doctor: [TryFollow], [FurtherCommands], [SQL.Migration], [SQL.Losses], [SQL.SideEffects] and the
-//     Check methods of [SQL].
-//   - status: [NewObserver], [LockName], [ErrorCode] and the types in [Status], such as [Member] and [Backlog].
+//   - check and plan: [CheckMappings], [SQL.CheckMappings], [Engine.Plan] and [Engine.Diagnose].
+//   - migrate: [SQL.Migration].
+//   - status: [LockName] and the types in [Status], such as [Member] and [Backlog].
 //   - Operator commands: [Engine.Pause], [Engine.Resume], [Engine.Now], [Engine.Scan], [Engine.StepDown],
 //     [Engine.Verify], [Engine.BeginDrain] and the methods for [Parked] keys.
+//
+// Some names, such as [Draft] and [Describe], are exported only for that command. Their documentation says that they
+// are not a stable API, and any release can change or remove them.
 package flush

@@ -12,6 +12,8 @@ import (
 )
 
 // DraftOptions configures [Draft]. All fields are optional.
+//
+// DraftOptions serves the lockkeeper command, and is not a stable API.
 type DraftOptions struct {
 	Keys   string // a glob such as "article:*:views", or a pattern as in Mapping.Keys
 	Each   string // a glob, or a pattern as in Each.Name; if empty, inferred from the names in Redis
@@ -36,6 +38,8 @@ type DraftOptions struct {
 //
 // If Draft would have to guess, the error matches [lockkeeper.ErrInvalid]. It may then still return mappings, with
 // FILL_IN placeholders for the user to complete. Errors from Redis match [lockkeeper.ErrUnavailable].
+//
+// Draft serves the lockkeeper command, and is not a stable API.
 func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, mappings string, err error) {
 	options := draft.Options{
 		Keys:    o.Keys,

@@ -14,6 +14,8 @@ import (
 // TryFollow tests change capture for the mappings that use Follow. It subscribes as a worker would, and
 // unsubscribes once the subscription is verified on every primary. It returns the method that a worker would use,
 // or the reason it would fall back to scans. It needs no database and leaves nothing in Redis.
+//
+// TryFollow serves the lockkeeper command, and is not a stable API.
 func TryFollow(ctx context.Context, conn lockkeeper.Conn, cfg Config) (FollowState, error) {
 	cfg = cfg.withDefaults()
 	if conn == nil {

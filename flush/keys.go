@@ -118,7 +118,7 @@ func (k Keys) forLedger() ledger.Keys {
 		Members:    k.Members,
 		Digests:    k.Digests,
 		Held:       k.Held,
-		StagingLog: k.base + "parcels", // released versions read this name
+		StagingLog: k.base + "parcels", // the stored name
 		Requests:   k.base + "requests",
 		Listed:     k.base + "listed",
 		Registry:   k.registry,

@@ -155,6 +155,8 @@ func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 
 // QueuedRetries returns the sorted names of the consumed entries whose retry the worker hasn't carried out yet. They are
 // still parked, so exclude them when you drop the remaining entries. See [Parked.Name].
+//
+// QueuedRetries serves the lockkeeper command, and is not a stable API.
 func (e *Engine) QueuedRetries(ctx context.Context) ([]string, error) {
 	return e.job.Ledger.QueuedRetries(ctx)
 }

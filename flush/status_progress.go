@@ -48,7 +48,7 @@ func memberFacts(m Member) flushstate.MemberFacts {
 		Epoch:      m.Epoch,
 		Age:        m.Age,
 		IsReady:    m.Ready,
-		HasTrouble: flushstate.IsFailure(m.Trouble, m.TroubleSource),
+		HasTrouble: flushstate.IsFailure(m.Trouble),
 		Scans:      lists.Map(m.Scans, scanFacts),
 	}
 }

@@ -36,7 +36,7 @@ func lastDeployment(roster jobstore.Roster, lists map[string]jobstore.JobList) d
 		}
 
 		list, isKnown := lists[m.Hash]
-		if !isKnown { // an older release, which may have any job
+		if !isKnown { // Redis has lost the list, so the scheduler may have any job
 			return deployment{}
 		}
 

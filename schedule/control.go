@@ -126,8 +126,7 @@ func (s *Scheduler) Forget(ctx context.Context) error {
 // [StopError]. The run is not retried, and no leader reruns it, even if its scheduler crashes. The history
 // records stop.By and stop.Reason. The job's other ticks and triggers are unaffected.
 //
-// The error matches [ErrNoRun] if the run has already ended, or [ErrUnstoppable] if its scheduler does not
-// support stop requests. In both cases, Stop has no effect.
+// The error matches [ErrNoRun] if the run has already ended, and Stop then has no effect.
 func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error {
 	r, err := s.findJob(job)
 	if err != nil {
@@ -144,11 +143,8 @@ func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error 
 	}
 
 	err = s.store.Stop(ctx, job, meant, jobstore.Stop(stop), stop.String())
-	switch {
-	case errors.Is(err, jobstore.ErrRunEnded):
+	if errors.Is(err, jobstore.ErrRunEnded) {
 		return fmt.Errorf("%w: run %s of %q has already ended", ErrNoRun, run, job)
-	case errors.Is(err, jobstore.ErrUnstoppable):
-		return fmt.Errorf("%w: %s", ErrUnstoppable, meant.Who)
 	}
 
 	return err

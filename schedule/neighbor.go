@@ -34,7 +34,7 @@ func stoppedAlone(job string, roster jobstore.Roster, lists map[string]jobstore.
 			continue
 		}
 
-		if m.Loaded == 0 || !m.LoadedAt().Before(lastSeen) {
+		if !m.LoadedAt().Before(lastSeen) {
 			return lastSeen, false
 		}
 

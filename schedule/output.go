@@ -34,10 +34,6 @@ func absenceOf(st jobstore.State, run *jobstore.Run) Absence {
 		return Absence(absence)
 	}
 
-	if run.Fence > st.Stoppable { // versions that don't support stop requests don't upload output either
-		return OutputUnsupported
-	}
-
 	return ""
 }
 

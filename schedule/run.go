@@ -82,10 +82,9 @@ type Absence string
 
 // Possible reasons for missing output.
 const (
-	OutputEmpty       Absence = "empty"       // the run wrote nothing
-	OutputDiscarded   Absence = "discarded"   // the job sets DiscardOutput
-	OutputGone        Absence = "gone"        // the output was deleted or never reached Redis
-	OutputUnsupported Absence = "unsupported" // the scheduler's Lockkeeper version does not upload output
+	OutputEmpty     Absence = "empty"     // the run wrote nothing
+	OutputDiscarded Absence = "discarded" // the job sets DiscardOutput
+	OutputGone      Absence = "gone"      // the output was deleted or never reached Redis
 )
 
 // afterStop returns a run's outcome and error after a stop request. A run that completed anyway remains a success.

@@ -15,7 +15,7 @@ import (
 const startGrace = 5 * time.Second
 
 // startsDuringShutdown reports whether a claimed run starts even if a shutdown has begun. A job with a semaphore always
-// does, because programs written for release 0.12 rely on that without setting FinishRuns.
+// does. Otherwise, a shutdown that begins as its slot arrives would lose the tick that has waited for that slot.
 func (r *runner) startsDuringShutdown() bool { return r.cfg.FinishRuns || r.hasSemaphore() }
 
 // withStartGrace returns the context for the requests that start a run. If the run starts during a shutdown, the

@@ -51,7 +51,7 @@ func TestOnlyFutureTicksThatCountAsDoneStallAJob(t *testing.T) {
 			tt.state.Now = clockStart
 			job := Job{When: tt.when}
 
-			status := job.statusOf(jobstore.Snapshot{State: tt.state}, nil, "")
+			status := job.statusOf(jobstore.Snapshot{State: tt.state}, nil)
 
 			var want time.Time
 			if tt.want != 0 {
@@ -182,7 +182,7 @@ func TestFutureTimesDoNotDecideWhetherJobIsLate(t *testing.T) {
 				found := jobstore.Snapshot{Succeeded: runAt(0)}
 				found.State = jobstore.State{Now: clockStart.Add(d), Created: storedAt(-time.Hour), DoneUntil: storedAt(0)}
 				tt.edit(&found)
-				status := (&Job{When: Every(time.Minute)}).statusOf(found, nil, "")
+				status := (&Job{When: Every(time.Minute)}).statusOf(found, nil)
 				return status.Late()
 			}
 

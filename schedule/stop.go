@@ -15,10 +15,6 @@ var (
 
 	// ErrNoRun is returned when a job has no such run. Scheduler.Stop also returns it if the run has ended.
 	ErrNoRun = errors.New("schedule: no such run")
-
-	// ErrUnstoppable is returned by Scheduler.Stop when the run's scheduler uses a version of Lockkeeper that
-	// does not support stop requests.
-	ErrUnstoppable = errors.New("schedule: the run's scheduler is an older version that doesn't support stop requests")
 )
 
 // A Stop is a request to stop a run. See [Scheduler.Stop].

@@ -171,25 +171,6 @@ func TestStopArrivesWithoutSubscription(t *testing.T) {
 	}
 }
 
-// An older release doesn't set the field "stoppable" to its fencing token when it claims a run.
-func TestStopRejectsRunOfOlderRelease(t *testing.T) {
-	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
-		report := Job{Name: "report", When: Every(time.Hour)}
-		defer startProcess(t, server, "a", noSkew, runs.track("a", report, time.Minute)).stop()
-		observer := newReportObserver(t, server)
-		time.Sleep(time.Hour + 10*time.Second)
-		server.do(t, "HSET", reportStateKey, "stoppable", "1")
-
-		status := jobStatus(t, observer)
-		err := observer.Stop(t.Context(), "report", status.Current().ID, stopRequest)
-
-		assert.ErrorIs(t, err, ErrUnstoppable)
-		assert.True(t, status.Unstoppable, "the status must show that Stop won't work")
-		time.Sleep(time.Minute)
-		assertHistory(t, observer, "a ok")
-	})
-}
-
 func TestStopWorksUnderCurrentAndFormerName(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		original := Job{Name: "report", When: Every(time.Hour)}

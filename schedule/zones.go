@@ -15,18 +15,13 @@ const maxComparedTicks = 1500
 
 // An Instant is the time at which a group of hosts considers a tick due. See JobStatus.Instants.
 type Instant struct {
-	At  time.Time `json:"at,omitzero"` // zero if unknown because the schedulers run an older version
-	Who []string  `json:"who"`         // labels of the schedulers on those hosts
+	At  time.Time `json:"at,omitzero"`
+	Who []string  `json:"who"` // labels of the schedulers on those hosts
 }
 
 // String formats the instant in UTC, because the hosts disagree about local time.
 func (i Instant) String() string {
-	at := "an unknown time"
-	if !i.At.IsZero() {
-		at = i.At.UTC().Format("2006-01-02 15:04 UTC")
-	}
-
-	return at + " on " + strings.Join(i.Who, " and ")
+	return i.At.UTC().Format("2006-01-02 15:04 UTC") + " on " + strings.Join(i.Who, " and ")
 }
 
 // A view is a time zone as defined by the time zone database of one group of schedulers.
@@ -41,35 +36,24 @@ type view struct {
 // instants returns each host's time for the next tick on which hosts disagree, earliest first. If there is none, it
 // does the same for the last tick, or returns nil if they agree on that too. ranBy is the label of the scheduler that
 // ran the last tick.
-func instants(now time.Time, views []*view, unseen []string, st jobstore.State, ranBy string) []Instant {
-	list := nextDisagreement(now, views)
-	switch {
-	case list == nil:
-		return lastDisagreement(st, ranBy, views)
-	case unseen != nil:
-		list = append(list, Instant{Who: unseen})
+func instants(now time.Time, views []*view, st jobstore.State, ranBy string) []Instant {
+	if list := nextDisagreement(now, views); list != nil {
+		return list
 	}
 
-	return list
+	return lastDisagreement(st, ranBy, views)
 }
 
-// views returns the schedulers' different versions of the job's time zone. unseen lists those that report none,
-// although the hash of their jobs is ownHash.
-func (j *Job) views(
-	schedulers []jobstore.SchedulerInfo, ownHash string, st jobstore.State,
-) (views []*view, unseen []string) {
+// views returns the schedulers' different versions of the job's time zone.
+func (j *Job) views(schedulers []jobstore.SchedulerInfo, st jobstore.State) (views []*view) {
 	c := j.zoned()
 	if c == nil {
-		return nil, nil
+		return nil
 	}
 
 	for _, m := range schedulers {
 		z := m.Zones[c.Location().String()]
 		if !z.IsValid() {
-			if m.Hash == ownHash {
-				unseen = append(unseen, m.Label)
-			}
-
 			continue
 		}
 
@@ -85,7 +69,7 @@ func (j *Job) views(
 		views[i].who = append(views[i].who, m.Label)
 	}
 
-	return views, unseen
+	return views
 }
 
 // nextDisagreement returns the instants of the next tick that differs between views, or nil.
@@ -167,8 +151,8 @@ func (j *Job) earliestTick(now time.Time, views []*view, st jobstore.State) time
 
 // checkZones warns when hosts start to disagree on a job's scheduled times.
 func (r *runner) checkZones(now time.Time, schedulers []jobstore.SchedulerInfo, st jobstore.State) {
-	views, unseen := r.views(schedulers, r.set.Load().hash, st)
-	list := instants(now, views, unseen, st, "another machine")
+	views := r.views(schedulers, st)
+	list := instants(now, views, st, "another machine")
 	if list != nil && !r.zonesDiffer {
 		var times []string
 		for _, i := range list {

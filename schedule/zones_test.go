@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,17 +13,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
-
-// A legacyWhen hides the time zone, so that its scheduler behaves like the first release, which neither stores nor
-// reads the local time of a tick.
-type legacyWhen struct{ When }
-
-func legacyIf(isLegacy bool, when When) When {
-	if isLegacy {
-		return legacyWhen{when}
-	}
-	return when
-}
 
 // utcPlus returns the zone Test/Town according to a time zone database that gives it this offset.
 func utcPlus(hours float64) *time.Location { return time.FixedZone("Test/Town", int(hours*3600)) }
@@ -59,53 +47,58 @@ func TestTickRunsOnceIfZoneDatabasesDiffer(t *testing.T) {
 		isLeader bool
 		wantRuns int // from 00:59 to 03:41 UTC
 	}
-	nightly := cronJob{expr: "30 2 * * *", wantRuns: 1}
-	nightlyLeader := cronJob{expr: "30 2 * * *", isLeader: true, wantRuns: 1}
-	twice := cronJob{expr: "30 2,3 * * *", wantRuns: 2}
-	for _, tt := range []struct {
-		name       string
-		legacyHost string // east reaches each local time an hour before west
-		jobs       []cronJob
-	}{
-		{name: "both hosts are current", jobs: []cronJob{
-			nightly,
-			nightlyLeader,
-			{expr: "0 */3 * * *", wantRuns: 1},
-			{expr: "30 * * * *", wantRuns: 3},
-			{expr: "*/20 2-3 * * *", wantRuns: 6},
-		}},
-		{name: "earlier host is old", legacyHost: "east", jobs: []cronJob{nightly, nightlyLeader, twice}},
-		{name: "later host is old", legacyHost: "west", jobs: []cronJob{nightly, twice, {expr: "*/15 2 * * *", wantRuns: 4}}},
-	} {
-		if testing.Short() { // each job is polled for hours
-			tt.jobs = tt.jobs[:1]
-		}
-		runCase(t, tt.name, func(t *testing.T, server *fakeServer, _ *runLog) {
-			sleepUntil(59 * time.Minute)
-			var runs []*runLog
-			for range tt.jobs {
-				runs = append(runs, newRunLog())
-			}
-			start := func(host string, loc *time.Location) *process {
-				var jobs []Job
-				for i, spec := range tt.jobs {
-					when := legacyIf(host == tt.legacyHost, Cron(spec.expr, loc))
-					job := Job{Name: fmt.Sprint("report-", i), When: when, Leader: spec.isLeader}
-					jobs = append(jobs, runs[i].track(host, job, noWork))
-				}
-				return startProcess(t, server, host, noSkew, jobs...)
-			}
-
-			defer start("east", utcPlus(1)).stop()
-			defer start("west", utcPlus(0)).stop()
-			sleepUntil(3*time.Hour + 41*time.Minute)
-
-			for i, spec := range tt.jobs {
-				got := runs[i].drain()
-				assert.Equal(t, strings.Count(got, "@"), spec.wantRuns, spec, got)
-			}
-		})
+	specs := []cronJob{
+		{expr: "30 2 * * *", wantRuns: 1},
+		{expr: "30 2 * * *", isLeader: true, wantRuns: 1},
+		{expr: "30 2,3 * * *", wantRuns: 2},
+		{expr: "0 */3 * * *", wantRuns: 1},
+		{expr: "30 * * * *", wantRuns: 3},
+		{expr: "*/20 2-3 * * *", wantRuns: 6},
 	}
+	if testing.Short() { // each job is polled for hours
+		specs = specs[:1]
+	}
+
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		sleepUntil(59 * time.Minute)
+		var runs []*runLog
+		for range specs {
+			runs = append(runs, newRunLog())
+		}
+		start := func(host string, loc *time.Location) *process {
+			var jobs []Job
+			for i, spec := range specs {
+				job := Job{Name: fmt.Sprint("report-", i), When: Cron(spec.expr, loc), Leader: spec.isLeader}
+				jobs = append(jobs, runs[i].track(host, job, noWork))
+			}
+			return startProcess(t, server, host, noSkew, jobs...)
+		}
+
+		defer start("east", utcPlus(1)).stop() // reaches each local time an hour before west
+		defer start("west", utcPlus(0)).stop()
+		sleepUntil(3*time.Hour + 41*time.Minute)
+
+		for i, spec := range specs {
+			got := runs[i].drain()
+			assert.Equal(t, strings.Count(got, "@"), spec.wantRuns, spec, got)
+		}
+	})
+}
+
+// Resuming a job advances its last tick, but not that tick's local time.
+func TestResumeDoesNotRepeatTickIfZoneDatabasesDiffer(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		east := startProcess(t, server, "east", noSkew, runs.track("east", nightlyIn(utcPlus(2)), noWork))
+		defer east.stop()
+		defer startProcess(t, server, "west", noSkew, runs.track("west", nightlyIn(utcPlus(1)), noWork)).stop()
+		sleepUntil(40 * time.Minute)
+
+		require.NoError(t, east.scheduler.Pause(t.Context(), "report", Pause{}))
+		require.NoError(t, east.scheduler.Resume(t.Context(), "report"))
+		sleepUntil(100 * time.Minute)
+
+		runs.assertNew(t, "east 30m0s@30m0s")
+	})
 }
 
 // Redis loses a finished tick. The only scheduler that remembers it has a database in which it is still to come.
@@ -126,21 +119,19 @@ func TestTickFromOtherZoneDatabaseSurvivesDataLoss(t *testing.T) {
 
 // The last tick of a job with a time zone is stored with a later time. That must not hide the ticks of a new When.
 func TestNewTimesApplyRightAfterZonedTick(t *testing.T) {
-	for name, isLegacy := range map[string]bool{"current release": false, "first release": true} {
-		runCase(t, name, func(t *testing.T, server *fakeServer, runs *runLog) {
-			a := startProcess(t, server, "a", noSkew, runs.track("a", nightlyIn(utcPlus(2)), noWork))
-			sleepUntil(40 * time.Minute)
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		a := startProcess(t, server, "a", noSkew, runs.track("a", nightlyIn(utcPlus(2)), noWork))
+		sleepUntil(40 * time.Minute)
 
-			rescheduled := Job{Name: "report", When: legacyIf(isLegacy, Cron("45,50 2 * * *", utcPlus(2)))}
-			b := startProcess(t, server, "b", noSkew, runs.track("b", rescheduled, noWork))
-			sleepUntil(47 * time.Minute)
-			a.stop()
-			sleepUntil(57 * time.Minute)
-			b.stop()
+		rescheduled := Job{Name: "report", When: Cron("45,50 2 * * *", utcPlus(2))}
+		b := startProcess(t, server, "b", noSkew, runs.track("b", rescheduled, noWork))
+		sleepUntil(47 * time.Minute)
+		a.stop()
+		sleepUntil(57 * time.Minute)
+		b.stop()
 
-			runs.assertNew(t, "a 30m0s@30m0s, b 45m0s@45m0s, b 50m0s@50m0s")
-		})
-	}
+		runs.assertNew(t, "a 30m0s@30m0s, b 45m0s@45m0s, b 50m0s@50m0s")
+	})
 }
 
 // The new leader repeats the run immediately, although its own database has the tick an hour later.
@@ -164,10 +155,9 @@ func TestZoneDisagreementIsReportedInAdvance(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
 		logs := new(logBuffer)
 		start := func(name string, loc *time.Location) *process {
-			isLegacy := name == "old"
 			p := newProcess(t, server, name, noSkew,
-				Job{Name: "nightly", When: legacyIf(isLegacy, Cron("30 2 * * *", loc)), Run: doNothing},
-				Job{Name: "hourly", When: legacyIf(isLegacy, Cron("30 * * * *", loc)), Run: doNothing})
+				Job{Name: "nightly", When: Cron("30 2 * * *", loc), Run: doNothing},
+				Job{Name: "hourly", When: Cron("30 * * * *", loc), Run: doNothing})
 			p.setLogger(logs.logger())
 			return p.start()
 		}
@@ -176,7 +166,6 @@ func TestZoneDisagreementIsReportedInAdvance(t *testing.T) {
 		a := start("a", zoneWithDSTFrom(t, transition))
 		defer a.stop()
 		defer start("b", zoneWithDSTFrom(t, transition)).stop()
-		defer start("old", zoneWithDSTFrom(t, transition)).stop()
 		time.Sleep(time.Minute)
 		assert.Equal(t, jobStatus(t, a.scheduler).Instants, nil)
 		assert.NotContains(t, logs.String(), "time zone")
@@ -184,7 +173,7 @@ func TestZoneDisagreementIsReportedInAdvance(t *testing.T) {
 		outdated := start("c", utcPlus(0))
 		time.Sleep(time.Minute)
 		jobs := requireStatus(t, a.scheduler).Jobs
-		const want = "&[2000-01-31 01:30 UTC on a and b 2000-01-31 02:30 UTC on c an unknown time on old]"
+		const want = "&[2000-01-31 01:30 UTC on a and b 2000-01-31 02:30 UTC on c]"
 		assert.Equal(t, fmt.Sprint(jobs[0].Instants), want)
 		assert.Equal(t, jobs[1].Instants, nil, "the hourly job is unaffected")
 		assert.Equal(t, strings.Count(logs.String(), "time zone databases differ"), 3, "once each by a, b and c", logs)
@@ -196,22 +185,18 @@ func TestZoneDisagreementIsReportedInAdvance(t *testing.T) {
 	})
 }
 
-// The first release doesn't report its time zone offsets, but its runs reveal them.
+// A scheduler that has stopped doesn't report its time zone offsets, but its runs reveal them.
 func TestZoneDisagreementIsInferredFromRuns(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
-		legacyJob := nightlyIn(utcPlus(2))
-		legacyJob.When = legacyWhen{legacyJob.When}
-		old := startProcess(t, server, "old", noSkew, legacyJob)
+		old := startProcess(t, server, "old", noSkew, nightlyIn(utcPlus(2)))
+		sleepUntil(35 * time.Minute)
+		old.stop()
 		current := startProcess(t, server, "new", noSkew, nightlyIn(utcPlus(1)))
-
-		sleepUntil(25 * time.Minute)
-		assert.Equal(t, jobStatus(t, current.scheduler).Instants, nil, "before the first run")
 
 		sleepUntil(50 * time.Minute)
 		instants := jobStatus(t, current.scheduler).Instants
 		assert.Equal(t, fmt.Sprint(instants), "&[2000-01-01 00:30 UTC on old 2000-01-01 01:30 UTC on new]")
 
-		old.stop()
 		current.stop()
 		sleepUntil(25*time.Hour + 29*time.Minute)
 		restarted := startProcess(t, server, "new", noSkew, nightlyIn(utcPlus(1)))
@@ -226,8 +211,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 	testcost.Bulk(t)
 	const day = 24 * time.Hour
 	berlin, london := loadZone(t, "Europe/Berlin"), loadZone(t, "Europe/London")
-	sparse := []string{"30 2 * * *", "0 0,12 * * *"} // far enough apart for the first release to take part
-	exprs := slices.Concat(sparse, []string{"30 2,3 * * *", "*/15 2 * * *", "*/20 8-17 * * *", "15 1-3 * * MON-FRI"})
+	exprs := []string{"30 2 * * *", "0 0,12 * * *", "30 2,3 * * *", "*/15 2 * * *", "*/20 8-17 * * *", "15 1-3 * * MON-FRI"}
 	seeds := 40
 	if testing.Short() {
 		seeds = 10
@@ -246,8 +230,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 			for i := range 3 {
 				offsets := cron.Parse(expr, zones[rng.IntN(len(zones))]).OffsetsAt(time.Now())
 				parsed := Cron(expr, utcPlus(0)).(*cron.Expr).With(offsets) // the zone has the same name on all hosts
-				when := legacyIf(i == 2 && slices.Contains(sparse, expr), parsed)
-				host := newProcess(t, server, fmt.Sprint(i), noSkew, Job{Name: "report", When: when, Run: doNothing})
+				host := newProcess(t, server, fmt.Sprint(i), noSkew, Job{Name: "report", When: parsed, Run: doNothing})
 				defer host.closeClient()
 				hosts = append(hosts, host)
 				crons[host] = parsed

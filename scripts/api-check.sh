@@ -44,7 +44,7 @@ for module; do
 done
 
 if ((broken > 0)); then
-	echo "api-check: incompatible changes since $base in $broken of $checked packages; keep the old API and deprecate it" >&2
+	echo "api-check: incompatible changes since $base in $broken of $checked packages; restore the API, or for an intended break, add the upgrade step to CHANGELOG.md" >&2
 	exit 1
 fi
 echo "api-check: $checked packages are compatible with $base"

@@ -30,7 +30,7 @@ others='
 galera          | galera-4        | the tests start a cluster of MariaDB servers
 twemproxy       | nutcracker      | the tests put a proxy that shards in front of Redis
 pooler          | pgbouncer       | the tests put a pooler in front of PostgreSQL
-git             | git             | the tests build earlier releases, and install from a clone
+git             | git             | the tests build the previous release, and install from a clone
 man             | man-db          | the tests read the manual in the deb
 bash_completion | bash-completion | the tests complete a command with the deb
 systemd-analyze | systemd         | the tests check the systemd units

@@ -18,6 +18,5 @@ func TestContract(t *testing.T) {
 		contract.Text("TroubleOfDroppedTables", TroubleOfDroppedTables),
 		contract.Text("TroubleOfRemadeTables", TroubleOfRemadeTables),
 		contract.Text("steppedDownTrouble", steppedDownTrouble),
-		contract.Text("legacyPauseTrouble", legacyPauseTrouble),
 	)
 }

@@ -15,7 +15,7 @@ import (
 // An ID begins with its generation, which grows whenever a loss is accepted. A series is a run of batches whose entries are
 // counted together: if the database is at 70 and Redis has dropped 100 of the same series, up to 30 entries are lost.
 
-// A stamp is the dot-separated suffix of a batch ID. Earlier releases write none, and treat IDs as opaque. For example,
+// A stamp is the dot-separated suffix of a batch ID. Batches that early releases staged have none. For example,
 // 0-RANDOM.SERIE.6b000000.a.3c.100 was staged after 60 idle and then 10 busy seconds, with 100 entries in the series so far.
 // The fields are stored in the order below, with at, busy and idle in hexadecimal.
 type stamp struct {

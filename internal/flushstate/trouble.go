@@ -12,23 +12,8 @@ const (
 	TroubleOfRemadeTables  = "remade_tables"
 )
 
-const (
-	steppedDownTrouble = "flush: asked to step down" // the text of flush.ErrSteppedDown
-	legacyPauseTrouble = "flush: the job is paused"
-)
+const steppedDownTrouble = "flush: asked to step down" // the text of flush.ErrSteppedDown
 
 // IsFailure reports whether trouble prevents a worker from flushing. Stepping down doesn't, because the worker soon
-// rejoins the election. A pause is an obstacle in its own right.
-func IsFailure(trouble, source string) bool {
-	if trouble == "" || trouble == steppedDownTrouble {
-		return false
-	}
-
-	return !IsLegacyPause(trouble, source)
-}
-
-// IsLegacyPause reports whether trouble only means that the job is paused. Older workers report a pause as an error
-// without a source.
-func IsLegacyPause(trouble, source string) bool {
-	return source == "" && trouble == legacyPauseTrouble
-}
+// rejoins the election.
+func IsFailure(trouble string) bool { return trouble != "" && trouble != steppedDownTrouble }

@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// The history of a schedule has no field for the number of an attempt, and released versions could not read a
-// record with one more. So the number is stored at the start of the run's error. Its format must not change.
+// The history of a schedule has no field for the number of an attempt, so the number is stored at the start of the
+// run's error. Stored history has this format, so it must not change.
 
 // FormatAttempt returns the start of the stored error of attempt n.
 func FormatAttempt(n, most int) string { return fmt.Sprintf("attempt %d of %d", n, most) }

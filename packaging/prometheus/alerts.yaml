@@ -57,7 +57,6 @@ groups:
           summary: "{{ $labels.instance }} could not reload the schedule {{ $labels.schedule }}, and still runs the old jobs"
           description: Fix the file. The scheduler's log has the error.
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#reloading
-      # Older versions of serve don't export the lag limit, so 60 s applies to them.
       - alert: LockkeeperChangesWait
         expr: |
           lockkeeper_flush_oldest_change_seconds > 60

@@ -6,8 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// Early releases stored no meanings, only the patterns that a job consumed and a hash of each mapping's settings.
-// This file infers the former meanings from those, so that an unsafe edit is detected even if it is deployed
+// Removing take from a counter's mapping overwrites the totals with the remaining increments. Stored meanings reveal
+// such an edit, but a job that last ran on release 0.3 or earlier has none: only the patterns that it consumed, and a
+// hash of each mapping's settings. This file infers its meanings from those, which protects an edit that is deployed
 // together with the upgrade.
 
 // guessRecord returns the former meanings of the mappings that appear to have changed.

@@ -86,7 +86,7 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 	//	datetime       2006-01-02 15:04:05   2006-01-02T15:04:05.000000Z
 	//	char(32)       UUID without dashes   UUID with dashes
 	//
-	// Versioned mirrors get Lockkeeper's format, which older workers write too. Other tables get the application's.
+	// Versioned mirrors get Lockkeeper's format, which their stored rows have. Other tables get the application's.
 	usesApplicationFormat := info.usesApplicationFormat(inKey)
 	if usesApplicationFormat {
 		codec.useHexIfDeclared(c.Type, dbColumn)

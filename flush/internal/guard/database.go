@@ -74,7 +74,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 	}
 
 	g.logLosses(control)
-	return control, g.excludeOldWorkers(ctx, control)
+	return control, nil
 }
 
 // readBinding reads the database's identity, location and claim. If Redis has lost the control hash, it also
@@ -122,12 +122,6 @@ func (g *Guard) explainLostControl(
 		return flushstate.LossEvidence{}, &flushstate.OtherDatabaseError{Err: err, IsCopy: true}
 	}
 	return diagnosis.evidence, nil
-}
-
-// excludeOldWorkers locks workers of old releases out of a job whose mappings they may not support.
-func (g *Guard) excludeOldWorkers(ctx context.Context, control ledger.Control) error {
-	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
-	return g.Job.Ledger.ExcludeOldVersions(ctx, control, needsNewVersion)
 }
 
 // wasClaimed reports whether a worker has ever claimed the job in a database.

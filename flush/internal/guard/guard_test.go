@@ -53,7 +53,6 @@ func TestHaltSurvivesNewTermsAndResume(t *testing.T) {
 	env.Resume("")
 	session := env.NewSession()
 	env.RequireHalted(session)
-	assert.NotEqual(t, env.Do("HGET", env.Keys().Control, "pause"), nil, "workers of earlier releases must see a pause")
 	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 
 	env.AcceptEmpty()

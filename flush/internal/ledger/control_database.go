@@ -96,26 +96,8 @@ func (c Control) AdoptedAt() time.Time {
 	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
 
-// needsNewVersion is appended to the stored identity to lock out releases that don't support the job's mappings. They
-// don't strip the suffix, so they see a different database and never become active.
+// needsNewVersion is a suffix that releases up to 0.16 stored with the identity. It has no meaning.
 const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
-
-// ExcludeOldVersions sets whether workers from older releases are locked out of the job.
-func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
-	isExcluding := strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion)
-	if !seen.hasDatabase() || isExcluding == excludes {
-		return nil
-	}
-
-	_, err := l.update(ctx, func(c Control) {
-		identity := c.Database()
-		if excludes && c.hasDatabase() {
-			identity += needsNewVersion
-		}
-		c.fields[fieldDatabase] = identity
-	})
-	return err
-}
 
 // A copy of a database has the same identity as the original, so the control hash also records the database's
 // location.

@@ -10,8 +10,7 @@ import (
 // An operator can pause the whole job or one mapping, and a worker can pause a mapping automatically. Each
 // pause is a JSON field of the control hash.
 //
-// Older releases know pauses but not halts. To stop their workers too, a halt is copied to the field that pauses
-// the whole job.
+// Releases up to 0.16 stored a copy of a halt in the field that pauses the whole job. That copy isn't a pause.
 
 // wholeJob takes the place of a mapping's name for a pause of the whole job.
 const wholeJob = ""
@@ -26,7 +25,7 @@ type Pause struct {
 	Retries bool      `json:"retries,omitempty"` // the worker periodically retries the mapping
 
 	// Change identifies a config change that would reinterpret the mapping's Redis keys, which an operator must
-	// accept. Such a pause doesn't set Auto, because earlier releases end automatic pauses on any config change.
+	// accept. Such a pause doesn't set Auto, because any config change ends an automatic pause.
 	Change string `json:"change,omitempty"`
 }
 
@@ -134,10 +133,7 @@ func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, mappingName str
 
 // ResumeJob ends an operator's pause of the whole job. A halted job stays halted.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) {
-		// During a halt, this restores the copy for older releases. Otherwise it empties the field.
-		c.fields[fieldPause] = c.fields[fieldHalt]
-	})
+	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = "" })
 	return err
 }
 

@@ -95,7 +95,7 @@ func (l *Ledger) RemoveCursors(ctx context.Context, page CursorPage, streams []s
 }
 
 // A Handoff tells the next worker which stream entries beyond the cursors are finished. It is stored in the hash of
-// cursors, under that hash's own name, which no stream can have. Releases up to 0.8 ignore it.
+// cursors, under that hash's own name, which no stream can have.
 type Handoff struct {
 	Epoch         int64           `json:"epoch"` // of the worker that wrote it
 	Rewrite       string          `json:"rewrite"`

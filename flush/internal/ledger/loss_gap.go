@@ -44,9 +44,8 @@ func (c Control) HasGap() bool { return c.RestoredAt() > 0 }
 // if there is no gap.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
 
-// A gapRecord is a stored Gap with the time at which it was found. Earlier releases clear and set
-// fieldRestored without updating the record, so a record whose time differs from that field describes an
-// earlier gap.
+// A gapRecord is a stored Gap with the time at which it was found. If that time differs from fieldRestored, the
+// record is left over from an earlier gap.
 type gapRecord struct {
 	flushstate.Gap
 	RestoredAt int64

@@ -11,12 +11,9 @@ import (
 // one of two causes: Redis was emptied, or it was rolled back to older data. flushstate.JudgeLoss decides
 // which losses halt the job.
 
-// A haltRecord describes a halt. Its JSON extends that of a pause, and is also stored as one, because older
-// versions know only pauses.
+// A haltRecord describes a halt.
 type haltRecord struct {
-	Reason string    `json:"reason"`
-	By     string    `json:"by"`
-	Since  time.Time `json:"since"`
+	Since time.Time `json:"since"`
 
 	// The remaining fields are set only after a rollback. Their times are in Unix microseconds.
 	MissingWriteAt int64         `json:"lacks,omitempty"`   // the last write that the database knows of and Redis lacks
@@ -80,21 +77,12 @@ func newRollbackRecord(rollback *flushstate.Rollback, now int64) haltRecord {
 // haltAsEmptied halts the job because Redis has no data, as opposed to older data.
 func (c Control) haltAsEmptied() { c.beginHalt(haltRecord{}) }
 
-// haltReason is addressed to operators of older releases, which show the halt as a pause.
-const haltReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
-
-// beginHalt halts the job, and pauses it for older versions. An earlier halt or pause stays as it is.
+// beginHalt halts the job. An earlier halt stays as it is.
 func (c Control) beginHalt(record haltRecord) {
-	record.Reason = haltReason
-	record.By = "lockkeeper"
-	record.Since = c.ReadAt()
-
 	if !c.IsHalted() {
+		record.Since = c.ReadAt()
 		c.fields[fieldHalt] = encodeRecord(record)
 		c.raiseField(fieldUnreviewed)
-	}
-	if c.fields[fieldPause] == "" {
-		c.fields[fieldPause] = c.fields[fieldHalt]
 	}
 }
 
@@ -147,8 +135,7 @@ func (c Control) endHalt() {
 	}
 	c.acceptPositions()
 
-	// beginHalt copies the halt to fieldPause for older releases. Clear that copy, but keep an operator's
-	// pause.
+	// Clear a copy of the halt (see control_pauses.go), but keep an operator's pause.
 	if !c.IsPaused() {
 		c.fields[fieldPause] = ""
 	}

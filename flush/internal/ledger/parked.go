@@ -291,8 +291,7 @@ type BusyList struct {
 	FirstID int64 `json:"first"`
 	LastID  int64 `json:"last"`
 
-	// Grace is how much of the time since FirstID isn't lag, because orphans are expected to wait. Releases up to 0.9
-	// neither store nor read it.
+	// Grace is how much of the time since FirstID isn't lag, because orphans are expected to wait.
 	Grace time.Duration `json:"grace,omitempty"`
 }
 

@@ -9,8 +9,8 @@
 // time has passed, or until a drain, a pause, a failed pass or a takeover casts doubt on the rows. The key is then due.
 //
 // A full round follows even if the key stops changing, because a partial round stores a digest that matches no value
-// (ledger.PartialSuffix). Only this worker's scans expect that suffix, and only until the key is due. Any other scan,
-// including that of an older release, sees a change.
+// (ledger.PartialSuffix). Only this worker's scans expect that suffix, and only until the key is due. Any other scan
+// sees a change.
 //
 // Recheck saves less beyond 50,000 small Redis keys, or as the worker's entry cache fills.
 package recheck

@@ -16,7 +16,6 @@ type RequestError struct {
 	err error
 }
 
-// Error must include ": Redis: ", which earlier releases match to attribute a worker's error to Redis.
 func (e *RequestError) Error() string { return fmt.Sprintf("flush: job %q: Redis: %v", e.job, e.err) }
 
 func (e *RequestError) Unwrap() error { return e.err }

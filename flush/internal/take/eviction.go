@@ -46,7 +46,7 @@ func checkEviction(ctx context.Context, j *job.Job, slot int) (fault, err error)
 	}
 
 	// Some servers hide their policy from scripts, and others have a policy that Lockkeeper doesn't know.
-	// Jobs of earlier releases run on such servers and must keep working, so they only get a warning.
+	// Such a server may never evict, so the job only gets a warning.
 	if !isVisibleToScripts {
 		eviction = j.Redis.AskEviction(ctx)
 	}

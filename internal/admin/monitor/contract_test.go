@@ -15,7 +15,5 @@ func TestContract(t *testing.T) {
 		contract.Stored[Action]("Action"),
 		contract.Text("LeftoversKilled", LeftoversKilled),
 		contract.Text("legacyLeftoversKilled", legacyLeftoversKilled),
-		contract.Text("legacyOtherDatabase", legacyOtherDatabase),
-		contract.Text("legacyRedis", legacyRedis),
 	)
 }

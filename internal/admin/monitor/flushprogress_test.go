@@ -32,19 +32,12 @@ func TestEveryReasonHasDescription(t *testing.T) {
 
 func TestStateReflectsSourceOfWorkerError(t *testing.T) {
 	t.Parallel()
-	const otherDatabase = "flush: this is another database than the one that the job was flushed into: that was a, this is b"
 	for _, tt := range []struct{ trouble, source, state, advice string }{
 		{trouble: "EOF", source: "redis", state: StateRedis},
 		{trouble: "NOPERM no", source: "redis", state: StateRedis, advice: grantRedisPermissions},
 		{trouble: "a trigger says: Redis: NOPERM", source: "database", state: StateDatabase},
 		{trouble: "other words", source: "other_database", state: StateOther},
 		{trouble: "EOF", source: "a source of a later version", state: StateDatabase},
-
-		// Older workers don't report a source.
-		{trouble: `flush: job "players": Redis: EOF`, state: StateRedis},
-		{trouble: `flush: job "players": Redis: NOPERM no`, state: StateRedis, advice: grantRedisPermissions},
-		{trouble: otherDatabase, state: StateOther},
-		{trouble: "connection refused", state: StateDatabase},
 	} {
 		t.Run(tt.source+" "+tt.trouble, func(t *testing.T) {
 			status := flush.Status{Members: []flush.Member{{Epoch: 1, Trouble: tt.trouble, TroubleSource: tt.source}}}
@@ -69,7 +62,6 @@ func TestEngineAndMonitorReachTheSameVerdict(t *testing.T) {
 		"healthy":                 {worker: flush.Member{Epoch: 1}, writes: true},
 		"failing":                 {worker: flush.Member{Epoch: 1, Trouble: "EOF"}},
 		"stepping down":           {worker: flush.Member{Epoch: 1, Trouble: flush.ErrSteppedDown.Error()}, writes: true},
-		"older worker, resumed":   {worker: flush.Member{Epoch: 1, Trouble: "flush: the job is paused"}, writes: true},
 		"just before the timeout": {worker: flush.Member{Epoch: 1, Age: flush.MemberTimeout - time.Microsecond}, writes: true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -20,7 +19,7 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
 	state := &State{Name: name, Text: what, Do: do, Trouble: p.Trouble}
 	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
-	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
+	switch p.troubleSource {
 	case flushstate.TroubleOfOtherDatabase:
 		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase(p.previousDatabase)
 	case flushstate.TroubleOfDroppedTables:
@@ -126,10 +125,6 @@ func (s *Flush) announceRestored(condition string) string {
 
 // classifyTrouble returns the state name and suggested fix for a worker's error.
 func (s *Flush) classifyTrouble(trouble, source string) (name string, do Fix) {
-	if source == "" {
-		source = guessTroubleSource(trouble)
-	}
-
 	switch {
 	case source == flushstate.TroubleOfOtherDatabase:
 		move := "to move the job to this database"
@@ -159,23 +154,4 @@ func (s *Flush) suggestForDroppedTables(fallback string) Fix {
 	}
 
 	return s.origin.suggest(do+"start a worker once with", fallback)
-}
-
-// Older workers report errors without a source. These strings match their messages, and must not change when the
-// current messages do.
-const (
-	legacyOtherDatabase = "flush: this is another database than the one that the job was flushed into"
-	legacyRedis         = ": Redis: "
-)
-
-// guessTroubleSource infers the source of an older worker's error from its text.
-func guessTroubleSource(trouble string) string {
-	switch {
-	case strings.Contains(trouble, legacyOtherDatabase):
-		return flushstate.TroubleOfOtherDatabase
-	case strings.Contains(trouble, legacyRedis):
-		return flushstate.TroubleOfRedis
-	}
-
-	return flushstate.TroubleOfDatabase
 }

@@ -33,7 +33,7 @@ func LockKeys(key string) [4]string {
 }
 
 // EndsSuffix is the key suffix of the sorted set that stores when each holder of a shared lock expires. It ends like a
-// wait queue's key, so that older versions of Lockkeeper omit it when they list locks.
+// wait queue's key, so it isn't listed as a lock.
 const EndsSuffix = ":lk-ends" + LineSuffix
 
 // GroupKeys returns the keys that a lock with several holders adds, given the key of its queue.

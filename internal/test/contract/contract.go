@@ -37,7 +37,8 @@ func compare(path string, current []string, update bool) error {
 	promised := strings.FieldsFunc(string(file), func(r rune) bool { return r == '\n' || r == '\r' })
 	if lost := without(promised, current); len(lost) > 0 {
 		return fmt.Errorf("the compatibility contract is broken, because the code has lost or changed these lines of %s:\n\t%s\n"+
-			"Users' programs or other releases depend on them. Restore them, or see docs/internals/compatibility.md",
+			"Users' programs, stored data or the previous release may depend on them. Restore them, or for an intended break, "+
+			"delete them and add the upgrade step to CHANGELOG.md. See docs/internals/compatibility.md",
 			path, strings.Join(lost, "\n\t"))
 	}
 
@@ -48,7 +49,7 @@ func compare(path string, current []string, update bool) error {
 
 	if !update {
 		return fmt.Errorf("the compatibility contract in %s lacks these lines:\n\t%s\n"+
-			"They can't change once they are released. To add them, run this package's tests with -run TestContract -update",
+			"Once they are released, changing them is a break. To add them, run this package's tests with -run TestContract -update",
 			path, strings.Join(added, "\n\t"))
 	}
 

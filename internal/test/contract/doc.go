@@ -6,6 +6,6 @@
 //	stored Meaning.only_updates bool,omitempty
 //	flag flush run --migrate bool "false"
 //
-// The file can only grow. go test -update appends new lines, but never removes or changes one. See
+// go test -update appends new lines, but never removes or changes one. Delete a line by hand for an intended break. See
 // docs/internals/compatibility.md.
 package contract

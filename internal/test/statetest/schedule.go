@@ -82,7 +82,6 @@ func jobStatuses() map[string]schedule.JobStatus {
 		"missed long ago":          {At: now.AddDate(-1, 0, 0), Missed: now},
 		"stalled":                  stalled(""),
 		"stalled and renamed":      stalled("summary"),
-		"long unstoppable run":     {Overruns: true, Running: running, Unstoppable: true},
 		"killed processes":         {Latest: ended(schedule.OK, monitor.LeftoversKilled+": sleep")},
 	}
 }

@@ -41,8 +41,8 @@ var commonZoneShifts = []int64{60 * minute, -60 * minute, 30 * minute, -30 * min
 
 // ZonedTickAt returns the ZonedTick for a tick in Unix ms. before is the same scheduler's previous tick, if known.
 //
-// An older release reads only Last, and may reach the same local time later. To keep it from repeating the tick, Last
-// is set ahead by up to half the time to the next one.
+// Last is set ahead by up to half the time to the next tick. Otherwise, resuming the job right after this tick would
+// advance Last and invalidate Local, and a host that reaches the same local time later would repeat the tick.
 func (c *Expr) ZonedTickAt(tick int64, before ZonedTick) ZonedTick {
 	at := tick / 1000
 	local := c.localOf(at, before)

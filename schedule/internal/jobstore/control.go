@@ -102,11 +102,8 @@ func (s *Store) control(ctx context.Context, job, verb string, details []byte) (
 	return time.UnixMicro(number(reply)).UTC(), nil
 }
 
-// Stop returns these errors when it has no effect.
-var (
-	ErrRunEnded    = errors.New("the run is over")
-	ErrUnstoppable = errors.New("the run's scheduler does not check for stop requests")
-)
+// ErrRunEnded means that Stop had no effect.
+var ErrRunEnded = errors.New("the run is over")
 
 // Stop asks the scheduler that is executing a run to stop it. note is added to the run's history entry.
 func (s *Store) Stop(ctx context.Context, job string, run Run, stop Stop, note string) error {
@@ -118,8 +115,6 @@ func (s *Store) Stop(ctx context.Context, job string, run Run, stop Stop, note s
 		return err
 	case reply == "over":
 		return ErrRunEnded
-	case reply == "deaf":
-		return ErrUnstoppable
 	}
 
 	return unexpected(reply)

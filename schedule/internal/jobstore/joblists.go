@@ -15,7 +15,7 @@ type JobList struct {
 	Seen  time.Time       // when a scheduler last ran this version, on the Redis clock
 }
 
-// JobLists returns the lists of the most recent schedulers, keyed by Heartbeat.Hash. Releases up to 0.6 write none.
+// JobLists returns the lists of the most recent schedulers, keyed by Heartbeat.Hash.
 func (s *Store) JobLists(ctx context.Context) (map[string]JobList, error) {
 	reply, err := s.eval(ctx, jobListsScript, s.jobListsKeys(), "")
 	if err != nil {

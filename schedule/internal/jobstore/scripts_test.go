@@ -217,7 +217,6 @@ var scriptCases = map[string][]scriptCase{
 			wantReply: "asked", want: "run=7 trigger 20 US me,stop=trigger 20 US {}\nby ann,stoppable=7"},
 		{name: "run that has ended", before: "ended=7 tick 20 ,stoppable=7", wantReply: "over", want: unchanged},
 		{name: "another run", before: "run=7 tick 200 5 me,stoppable=7", wantReply: "over", want: unchanged},
-		{name: "run of an older release", before: "run=7 tick 20 5 me,stoppable=6", wantReply: "deaf", want: unchanged},
 	},
 	"look": {
 		{name: "last success", before: "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me",

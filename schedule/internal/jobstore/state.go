@@ -23,11 +23,10 @@ type State struct {
 	Since    Millis    // when the job was created, rescheduled, resumed or added back
 	Restored Millis    // when a scheduler restored the job after Redis had lost it
 
-	Paused    *Pause
-	Request   *Request
-	Running   *Run
-	Retry     Retry
-	Stoppable lockkeeper.Fence // identifies the last attempt whose scheduler supports stop requests
+	Paused  *Pause
+	Request *Request
+	Running *Run
+	Retry   Retry
 
 	CanceledTrigger int64 // the RunName.Number of the last trigger that an operator canceled
 
@@ -67,8 +66,8 @@ func (st *State) IsDoneTick(run RunName) bool {
 // LatestTick returns the latest tick that is done or claimed.
 func (st *State) LatestTick() Millis { return max(st.DoneUntil, st.LastClaimed) }
 
-// IsZonedTickCurrent reports whether ZonedTick belongs to DoneUntil. Older releases and skipped ticks advance only
-// DoneUntil.
+// IsZonedTickCurrent reports whether ZonedTick belongs to DoneUntil. Resuming a job and skipping a tick advance
+// only DoneUntil.
 func (st *State) IsZonedTickCurrent() bool { return Millis(st.ZonedTick.Last) == st.DoneUntil }
 
 // LastDone returns DoneUntil without the lead that it has over a zoned tick.
@@ -163,7 +162,6 @@ func parseState(now, fields any) State {
 		Created:     Millis(number(m["new"])),
 		Since:       Millis(number(m["since"])),
 		Restored:    Millis(number(m["back"])),
-		Stoppable:   lockkeeper.Fence(number(m["stoppable"])),
 		PauseChange: PauseChange{m["switched"], m["pause"]},
 		Ended:       parseAttempt(m["ended"]),
 		Reported:    parseAttempt(m["reported"]),

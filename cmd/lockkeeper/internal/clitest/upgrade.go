@@ -7,8 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -18,43 +16,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces. The oldest comes
-// first, which IsBefore relies on.
-const releases = "c182d331062c e4841e22bb9a 7211ad763472 fea1057bde3a 8d853377f208 82f1c142f492 47a89a36fcd4 ab32f07fd9a9 d633d4dbd523 5438597b7ef6 e747228bca45 f66dc8edfafd 5347825874c3 04606ca288f3 33a71540408e"
+// previousRelease is the commit or tag of the release that Upgrade runs beside this version.
+const previousRelease = "43f2509d3b36"
 
-// Upgrade runs a test in which processes of a released version and of this one work side by side on the same Redis and
-// database, as during an upgrade. The test runs twice for each release. In an upgrade, first is the released version; in
-// a downgrade, it is this one.
+// Upgrade runs a test in which processes of the previous release and of this version work side by side on the same Redis
+// and database. The test runs twice. In an upgrade, first is the release; in a downgrade, it is this version.
 func Upgrade(t *testing.T, test func(t *testing.T, first, second Version)) {
 	testcost.Long(t, "the upgrades")
-	redistest.Program(t) // without Redis, building the releases would be in vain
-	for _, release := range strings.Fields(releases) {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			old, current := released(t, release), Version("")
-			t.Run("upgraded", func(t *testing.T) { t.Parallel(); test(t, old, current) })
-			t.Run("downgraded", func(t *testing.T) { t.Parallel(); test(t, current, old) })
-		})
-	}
+	redistest.Program(t) // without Redis, building the release would be in vain
+	old, current := released(t, previousRelease), Version("")
+	t.Run("upgraded", func(t *testing.T) { t.Parallel(); test(t, old, current) })
+	t.Run("downgraded", func(t *testing.T) { t.Parallel(); test(t, current, old) })
 }
 
 // A Version is the path of a binary; "" is this version.
 type Version string
-
-// IsBefore reports whether v is a release that came before the one with a commit.
-func (v Version) IsBefore(commit string) bool {
-	earlier, _, _ := strings.Cut(releases, commit)
-	return slices.ContainsFunc(strings.Fields(earlier), func(release string) bool { return strings.HasSuffix(string(v), release) })
-}
-
-// Wording returns the text that v prints, for a message that release 0.7 reworded.
-func (v Version) Wording(old, current string) string {
-	if v.IsBefore("47a89a36fcd4") {
-		return old
-	}
-
-	return current
-}
 
 // released returns the binary of a release from the user's cache directory, and builds it if necessary.
 func released(t *testing.T, commit string) Version {

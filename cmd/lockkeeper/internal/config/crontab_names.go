@@ -38,8 +38,8 @@ type CronLine struct {
 	// VariantName is BaseName with a hash of the variables.
 	VariantName string
 
-	// NumberedName is the job's name in release 7211ad763472, which numbers identical lines by position. UntrimmedName
-	// is its name in release e4841e22bb9a if the line has trailing whitespace, and otherwise "".
+	// NumberedName numbers identical lines by position, which is how release 0.3 stored them. UntrimmedName is the name
+	// under which release 0.2 stored the job if its line has trailing whitespace, and otherwise "".
 	NumberedName, UntrimmedName string
 }
 
@@ -71,8 +71,8 @@ func (r *crontabReader) nameJobs() {
 	}
 }
 
-// describeLines sets each job's Line and Source. As in released versions, lines with trailing whitespace are numbered
-// last.
+// describeLines sets each job's Line and Source. Lines with trailing whitespace are numbered last, because stored
+// jobs have those names.
 func (r *crontabReader) describeLines() {
 	jobs, count := r.schedule.Jobs, make(nameCount)
 	file := filepath.Base(r.file)
@@ -107,8 +107,6 @@ func (r *crontabReader) describeLines() {
 
 		line := jobs[i].Line
 		line.UntrimmedName, line.NumberedName = line.NumberedName, count.next(line.BaseName)
-		r.number = l.number
-		r.note("this line has trailing whitespace, so older versions name its job %s; keep the whitespace until every host is upgraded", line.UntrimmedName)
 	}
 }
 

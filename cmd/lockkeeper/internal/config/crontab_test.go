@@ -212,8 +212,7 @@ func TestCrontabNamesIgnoreTrailingWhitespace(t *testing.T) {
 	}
 	want := []string{"echo-96f6ed74-2 echo-f87714fe", "echo-96f6ed74 ", "echo-96f6ed74-3 echo-f87714fe-2"}
 	assert.SliceEqual(t, names, want)
-	require.Len(t, s.Notes, 2)
-	assertPrefix(t, s.Notes[1], "ann:3: this line has trailing whitespace")
+	assert.Len(t, s.Notes, 0)
 
 	// Significant whitespace is kept.
 	jobs := mustParseCrontab(t, "@daily echo \\ \n@daily cat%a ", Crontab{}).Jobs

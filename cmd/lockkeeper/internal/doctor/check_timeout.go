@@ -78,8 +78,8 @@ func (f *Facts) checkSlowFailover(d detector, timeout time.Duration) []Finding {
 	}}
 }
 
-// checkHastyFailover reports a timeout under which a short stall causes a failover. It is only a note, because earlier
-// releases advised such timeouts.
+// checkHastyFailover reports a timeout under which a short stall causes a failover. It is only a note, because a short
+// timeout also lets locks survive a failover.
 func (f *Facts) checkHastyFailover(d detector, timeout time.Duration) []Finding {
 	if timeout >= hastyTimeout {
 		return nil

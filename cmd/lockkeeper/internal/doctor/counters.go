@@ -39,7 +39,7 @@ func (c Counters) check() []Finding {
 	return []Finding{{
 		Level: Note,
 		What:  "Redis has " + c.String(),
-		Why:   "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
+		Why:   "each lock name keeps a counter for an hour after its last use",
 		Fix:   "lower Config.FenceTTL to a few minutes (--fence-ttl 5m), or use fewer lock names",
 	}}
 }

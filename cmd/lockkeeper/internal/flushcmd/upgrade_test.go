@@ -34,74 +34,11 @@ const mixedMappings = `mappings:
 
 func TestUpgradeFlush(t *testing.T) {
 	t.Parallel()
-	const firstWithTake = "7211ad763472"
 	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
 		t.Run("takeovers", func(t *testing.T) { testMixedFlush(t, first, second) })
 		t.Run("halt", func(t *testing.T) { testMixedHalt(t, first, cmp.Or(first, second)) })
-		if first.IsBefore(firstWithTake) { // this subtest covers both directions
-			t.Run("take", func(t *testing.T) { testMixedTake(t, first) })
-		}
-		if !cmp.Or(first, second).IsBefore(firstWithTake) {
-			t.Run("both take", func(t *testing.T) { testBothVersionsTake(t, first, second) })
-		}
+		t.Run("both take", func(t *testing.T) { testBothVersionsTake(t, first, second) })
 	})
-}
-
-// testMixedTake runs released workers whose config mirrors a counter, so they would overwrite its total or delete its
-// row. They must write nothing while the job consumes that counter, and resume when it no longer does.
-func testMixedTake(t *testing.T, released clitest.Version) {
-	const total = "SELECT n FROM hit"
-	env := clitest.NewFlushEnv(t, "")
-	old := new(clitest.FlushEnv)
-	*old = *env
-	head := "job: players\n" + endlessTTL + "database: sqlite:" + env.Database + "\nmappings:\n" +
-		`  - {keys: "hits:{id}", source: string, table: hit, create: true, key: {id: int64}, `
-	old.File = clitest.WriteFile(t, "old.yaml", head+"missing: delete, scan: {every: 1s}, columns: {n: int64}}\n")
-	env.File = clitest.WriteFile(t, "new.yaml", head+"take: true, columns: {n: {type: int64, merge: add}}}\n")
-	released.Program(t, old.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
-	env.Migrate()
-
-	wasActive := released.Start(t, old.Args("run")...)
-	writeMarked(env, "hits:1", "SET", "0")
-	awaitQuery(env, total, "0")
-	taker := startWorker(env)
-	awaitWaiters(env, 1)
-	wasStandby := released.Start(t, old.Args("run")...)
-	awaitWaiters(env, 2)
-
-	expireLock(env) // wasActive does not notice that
-	redistest.WaitFor(t, "a worker takes over", func() bool {
-		return strings.Contains(taker.Stderr()+wasStandby.Stderr(), "term began")
-	})
-	if strings.Contains(wasStandby.Stderr(), "term began") { // a slow process loses its queue position
-		expireLock(env)
-	}
-	taker.WaitForLog("term began")
-	writeMarked(env, "hits:1", "INCRBY", "100")
-	awaitQuery(env, total, "100")
-
-	taker.SignalAndWait(syscall.SIGKILL)
-	writeMarked(env, "hits:1", "INCRBY", "5")
-	expireLock(env)
-	for _, worker := range []*clitest.Process{wasActive, wasStandby, released.Start(t, old.Args("run")...)} {
-		worker.WaitForLog("need a newer version of Lockkeeper")
-	}
-	assertQuery(env, total, "100")
-	assertReply(env, "5", "GET", "hits:1")
-
-	taker = startActiveWorker(env)
-	awaitQuery(env, total, "105")
-	taker.SignalAndWait(syscall.SIGTERM)
-
-	// One term of this version with the old config readmits the released workers. It also pauses the mapping until
-	// the keys hold totals again.
-	startActiveWorker(old).SignalAndWait(syscall.SIGTERM)
-	writeMarked(env, "hits:1", "INCRBY", "1")
-	awaitStatus(old, "a released worker has deferred the key", func(s *jobStatus) bool { return len(s.Held) == 1 })
-	assertQuery(env, total, "105")
-	writeMarked(env, "hits:1", "INCRBY", "105")
-	released.Program(t, old.Args("resume", "--table=hit")...).Assert(t, cli.ExitOK, "goes on", "")
-	awaitQuery(env, total, "106")
 }
 
 // testMixedHalt checks that a job halts without another migration, whichever version started it, and that a released
@@ -122,11 +59,7 @@ func testMixedHalt(t *testing.T, first, released clitest.Version) {
 	worker = released.Start(t, env.Args("run")...)
 	worker.WaitForLog("term began")
 	env.Flush("resume").Assert(t, cli.ExitFailed, "", recoveryAdvice(env))
-	halt := "REDIS EMPTIED: Redis has lost its data"
-	if released.IsBefore("82f1c142f492") {
-		halt = "Redis has lost the job's data"
-	}
-	released.Program(t, env.Args("status")...).Assert(t, cli.ExitOK, halt, "")
+	released.Program(t, env.Args("status")...).Assert(t, cli.ExitOK, "REDIS EMPTIED: Redis has lost its data", "")
 	env.Flush("step-down").Assert(t, cli.ExitOK, "has stepped down", "") // so the worker has polled the job
 	assertQuery(env, playersQuery, goodPlayers)
 	worker.SignalAndWait(syscall.SIGTERM)
@@ -190,12 +123,12 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	assert.Equal(t, got, "", "no key may be flushed during a pause")
 
 	first.Program(t, env.Args("resume")...).
-		Assert(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
+		Assert(t, cli.ExitOK, "players resumed", "")
 	first.Program(t, env.Args("drain", "--timeout=1m")...).
-		Assert(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
+		Assert(t, cli.ExitOK, "is drained: no pending changes\n", "")
 	for _, version := range []clitest.Version{first, second} {
 		version.Program(t, env.Args("verify")...).
-			Assert(t, cli.ExitOK, version.Wording("are the same\n", "database match\n"), "")
+			Assert(t, cli.ExitOK, "database match\n", "")
 	}
 	assert.Equal(t, queryColumn(t, app.DB, "SELECT count(*) FROM log"), fmt.Sprint(entries), "one row per stream entry")
 

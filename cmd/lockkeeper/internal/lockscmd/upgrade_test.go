@@ -94,8 +94,7 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 		}
 
 		if i%3 == 0 { // a process of the first version holds the lock
-			revoked := second.Wording("report is taken from ", "report was revoked from ")
-			second.Program(t, "break", "report", "--fence", text, redis).Assert(t, cli.ExitOK, revoked, "")
+			second.Program(t, "break", "report", "--fence", text, redis).Assert(t, cli.ExitOK, "report was revoked from ", "")
 			broken = append(broken, p)
 		} else {
 			assert.Equal(t, p.SignalAndWait(syscall.SIGTERM), 128+int(syscall.SIGTERM))
@@ -105,17 +104,4 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 	for _, p := range broken {
 		assert.Equal(t, p.WaitForExit(), cli.ExitLost)
 	}
-}
-
-// An older release's status command still works alongside a semaphore whose name has a hash tag.
-func TestUpgradeOverviewOfSeveralHolders(t *testing.T) {
-	clitest.Upgrade(t, func(t *testing.T, first, _ clitest.Version) {
-		if !strings.HasSuffix(string(first), "e4841e22bb9a") {
-			return
-		}
-		f := newLockFixture(t)
-		f.acquireShared("{a}:x", 3, "a", "b")
-
-		first.Program(t, "status", "--check", "--redis", f.server.URL()).Assert(t, cli.ExitOK, "", "")
-	})
 }

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 )
@@ -46,9 +45,6 @@ type naming struct {
 
 	// stored is the set of numbered names that exist as jobs in Redis.
 	stored map[string]bool
-
-	// followsRelease makes each job share its ticks with the job that an older release creates for the same entry.
-	followsRelease bool
 }
 
 // apply returns each job's record, and the records to store in Redis.
@@ -91,10 +87,6 @@ func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord
 		case isStart:
 			group[indexes[i]].Variables = lines[i].Variables
 		}
-	}
-
-	if n.followsRelease {
-		group.renumber(lines, indexes)
 	}
 
 	for i, line := range lines {
@@ -143,38 +135,6 @@ func (g recordGroup) withFreeNames(r jobRecord, line *config.CronLine) jobRecord
 	}
 
 	return r
-}
-
-// renumber gives each entry's record the name that older releases use, as its former name if possible. It removes
-// those names from other records.
-func (g recordGroup) renumber(lines []*config.CronLine, indexes []int) {
-	wanted := make(recordGroup, len(lines))
-	for i, line := range lines {
-		r := g[indexes[i]]
-		wanted[i] = jobRecord{r.Name, line.NumberedName, r.Variables, r.IsDeleted}
-		if isNumbered(r.Name, line) || line.UntrimmedName != "" {
-			wanted[i] = jobRecord{line.NumberedName, line.UntrimmedName, r.Variables, r.IsDeleted}
-		}
-	}
-
-	for i := range g {
-		if wanted.hasName(g[i].Name) {
-			g[i].Name = ""
-		}
-
-		if wanted.hasName(g[i].FormerName) {
-			g[i].FormerName = ""
-		}
-	}
-
-	for i, index := range indexes {
-		g[index] = wanted[i]
-	}
-}
-
-// isNumbered reports whether name lacks a hash of the variables. Such a hash is longer than any numeric suffix.
-func isNumbered(name string, line *config.CronLine) bool {
-	return strings.HasPrefix(name, line.BaseName) && len(name) < len(line.VariantName)
 }
 
 const noRecord = -1

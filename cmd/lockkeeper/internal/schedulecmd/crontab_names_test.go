@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
@@ -74,7 +73,7 @@ func TestJobsFollowTheirLines(t *testing.T) {
 }
 
 // assertJobNames deploys each revision in turn, and checks that every job keeps its own name. If upgraded is set,
-// Redis already has state under the numbered names that older releases use.
+// Redis already has state under the numbered names that release 0.3 stored.
 func assertJobNames(t *testing.T, line string, upgraded bool, revisions []crontabRevision) {
 	var records jobRecords
 	names := make(map[rune]string)
@@ -93,7 +92,7 @@ func assertJobNames(t *testing.T, line string, upgraded bool, revisions []cronta
 		for i, letter := range revision.jobs {
 			got := assigned[i]
 			if isFirst {
-				assert.True(t, got.hasName(s.Jobs[i].Line.NumberedName), "must share a name with older releases", got)
+				assert.True(t, got.hasName(s.Jobs[i].Line.NumberedName), "must keep the stored name", got)
 			}
 			if names[letter] == "" {
 				names[letter] = got.Name
@@ -308,19 +307,4 @@ func TestCrontabNamesRecoverFromDataLoss(t *testing.T) {
 	})
 	assert.Contains(t, history, `"ok"`, "the rename must not terminate the command")
 	process.Stop()
-}
-
-// assertRanOnce checks that exactly these tasks ran at a scheduled time, and that no run was duplicated.
-func (f *taskFixture) assertRanOnce(tasks string, tick time.Time) {
-	f.t.Helper()
-	ran := slices.Sorted(strings.Lines(clitest.ReadFile(f.t, f.out)))
-	var got string
-	for _, line := range ran {
-		if task, isTick := strings.CutSuffix(line, " "+tick.Format(time.RFC3339)+"\n"); isTick {
-			got += task
-		}
-	}
-
-	assert.Equal(f.t, got, tasks, tick, ran)
-	assertNoRepeats(f.t, ran)
 }

@@ -254,7 +254,7 @@ func TestCrontabBackgroundTasksOutliveScheduler(t *testing.T) {
 	f.waitForOutput("finished\nfinished")
 }
 
-// stop says so if a scheduler is too old for stop requests. Older releases don't list stored output as a lock.
+// Either version stops the other's run, and the release doesn't list stored output as a lock.
 func TestUpgradeStopAndLogs(t *testing.T) {
 	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
 		f := newFleet(t, `  - {name: hangs, every: 24h, shell: "echo begun; echo begun >> OUT; `+forever+`"}`+"\n")
@@ -262,13 +262,6 @@ func TestUpgradeStopAndLogs(t *testing.T) {
 		f.waitForScheduler(process)
 		second.Program(t, f.args("trigger hangs")...).Assert(t, cli.ExitOK, "", "")
 		f.waitForOutput("begun")
-
-		if f.status().Jobs[0].Unstoppable {
-			unsupported := "doesn't support stop requests, so nothing was stopped"
-			f.schedule("stop hangs").Assert(t, cli.ExitFailed, "", unsupported)
-			f.schedule("logs hangs").Assert(t, cli.ExitOK, "", "runs an older version of Lockkeeper")
-			return
-		}
 
 		f.schedule("stop hangs", "--by", "ann").Assert(t, cli.ExitOK, "hangs is stopped", "")
 		f.schedule("logs hangs").Assert(t, cli.ExitOK, "begun\n", "")

@@ -43,10 +43,8 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 		v.Program(t, f.args("ls")...).Assert(t, cli.ExitOK, "OK: 2 processes run 12 jobs\n", "")
 		v.Program(t, f.args("pause quiet", "--reason=upgrade")...).Assert(t, cli.ExitOK, "quiet is paused until ", "")
 		other.Program(t, f.args("ls")...).Assert(t, cli.ExitOK, "JOB PAUSED: quiet ", "")
-		succeeded := v.Wording("quiet has ended well on ", "quiet succeeded on ")
-		v.Program(t, f.args("trigger quiet", "--wait")...).Assert(t, cli.ExitOK, succeeded, "")
-		resumed := other.Wording("quiet goes on", "quiet resumed")
-		other.Program(t, f.args("resume quiet")...).Assert(t, cli.ExitOK, resumed, "")
+		v.Program(t, f.args("trigger quiet", "--wait")...).Assert(t, cli.ExitOK, "quiet succeeded on ", "")
+		other.Program(t, f.args("resume quiet")...).Assert(t, cli.ExitOK, "quiet resumed", "")
 	}
 
 	shared := f.waitForAllJobs(every, from)

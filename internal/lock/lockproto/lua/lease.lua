@@ -16,7 +16,7 @@
 --   keys.expiries   sorted set '...:lk-ends:lk-line': owner tokens, scored by their lease's EXPIRY
 --   keys.holders    hash '...:lk-line:lk-places': owner token -> 'EXPIRY:SLOT:FENCE:SINCE:LABEL'
 --
--- Both names end like the wait queue's keys, so that older releases don't list them as locks.
+-- Both names end like the wait queue's keys, so they aren't listed as locks.
 --
 -- EXPIRY is a server time in milliseconds, and SINCE in microseconds. keys.expiries and keys.holders only count while
 -- the lock is a group. They outlive it by 101 s when written, so that the fast path of acquire_shared.lua only has to

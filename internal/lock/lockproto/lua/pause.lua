@@ -5,7 +5,7 @@
 --   'RUN_ID:REPLICATION_ID:PAUSE_END'
 --   RUN_ID           identifies the Redis process
 --   REPLICATION_ID   identifies the data set, and changes on a restart or promotion. It is empty if a hosted service
---                    hides it. Releases up to 0.5 treat such a record as missing, and never pause on that service.
+--                    hides it.
 --   PAUSE_END        server time in microseconds, or 0 once a script has seen the pause end, so that setting the clock
 --                    back can't revive it. Locks with different settings share it, so it is never shortened.
 

@@ -124,7 +124,7 @@ if attemptAndStart then
   end
 end
 
--- 6. Record the claim. 'stoppable' tells stop.lua that this scheduler watches for stop requests.
+-- 6. Record the claim. Only 0.16 reads 'stoppable', and refuses to stop a run without it.
 redis.call('HSET', stateKey, 'run', attempt .. nowUs .. ' ' .. scheduler, 'started', formatInt(nowMs), 'stoppable', fence)
 if stoppedRun then -- the request was for another run
   redis.call('HDEL', stateKey, 'stop')

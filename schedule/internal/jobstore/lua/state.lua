@@ -30,11 +30,10 @@
 --   trigger    NUMBER JSON                   a manual run that hasn't been claimed
 --   canceled   NUMBER JSON                   the last trigger that an operator canceled
 --   stop       KIND NUMBER US JSON\nNOTE     a request to stop that run; NOTE goes into the history
---   stoppable  FENCE                         the last attempt whose scheduler watches 'stop'
+--   stoppable  FENCE                         the last attempt; only 0.16 reads this
 --
 -- Hosts with different time zone databases can resolve one local time to different instants. A zoned tick therefore
--- includes its local time, in seconds. Its LAST_MS is ahead of TICK_MS, so that release 0.1, which only reads 'last',
--- doesn't repeat the tick either.
+-- includes its local time, in seconds. Its LAST_MS is ahead of TICK_MS; see cron.ZonedTickAt.
 
 -- readDoneUntilMs returns the field 'last', or 0 if it is missing or malformed.
 local function readDoneUntilMs(stateKey)

@@ -3,12 +3,11 @@
 --
 -- Guarantees:
 --   * The request names its run, so it can't stop a later one.
---   * The tick is marked as done immediately, so no scheduler of any release repeats it.
+--   * The tick is marked as done immediately, so no scheduler repeats it.
 --   * If a run is stopped twice, the first request is kept.
 -- Replies:
 --   'asked'   the request is stored
 --   'over'    the run is neither in progress nor awaiting a retry
---   'deaf'    its scheduler is an older release that doesn't watch for stop requests
 local stateKey  = KEYS[1] -- hash; see state.lua
 local kind      = ARGV[1] -- 'tick' or 'trigger' (a manual run)
 local number    = ARGV[2] -- the tick's time in ms, or the trigger's ID
@@ -32,9 +31,6 @@ end
 local fence, afterFence = string.match(running or awaitingRetry or '', '^(%d+) (.*)$')
 if not fence or not hasPrefix(afterFence, runPrefix) then
   return 'over'
-end
-if redis.call('HGET', stateKey, 'stoppable') ~= fence then
-  return 'deaf'
 end
 
 -- 2. Put a waiting run back in progress, so that finish.lua or the next claim adds the stop to the history.
