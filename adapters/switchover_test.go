@@ -187,6 +187,19 @@ func TestSwitchoverMovesRingShard(t *testing.T) {
 	assert.True(t, refusals <= maxRefusals, "refusals:", refusals)
 }
 
+// Such a client sends WAIT through another pool, which the adapter can't empty.
+func TestSwitchoverMovesRueidisWithoutAutoPipelining(t *testing.T) {
+	t.Parallel()
+	e := startEndpoint(t)
+	conn := newRueidis(t, rueidis.ClientOption{InitAddress: []string{e.Addr()}, DisableAutoPipelining: true})
+	require.NoError(t, writeAndWait(t.Context(), conn))
+
+	e.switchOver(t)
+
+	refusals := countRefusals(t, func() error { return writeAndWait(t.Context(), conn) })
+	assert.True(t, refusals <= maxRefusals, "refusals:", refusals)
+}
+
 // The adapter can't open a connection outside the pool of a wrapped rueidis client.
 func TestSwitchoverMovesWrappedRueidis(t *testing.T) {
 	t.Parallel()

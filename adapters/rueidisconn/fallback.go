@@ -119,6 +119,10 @@ func (c *Conn) CloseIdleConnections() {
 
 // needsReconnect reports whether the connection has failed or points to a replica.
 func needsReconnect(result rueidis.RedisResult) bool {
+	return result.NonRedisError() != nil || isFromReplica(result)
+}
+
+func isFromReplica(result rueidis.RedisResult) bool {
 	reply, isReply := rueidis.IsRedisErr(result.Error())
-	return result.NonRedisError() != nil || isReply && script.IsFromReplica(reply.Error())
+	return isReply && script.IsFromReplica(reply.Error())
 }

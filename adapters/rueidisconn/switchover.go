@@ -17,7 +17,7 @@ func (c *Conn) newSwitchover() *script.Switchover {
 	dial := dialerOf(c.client)
 	reachesPrimary := func(ctx context.Context) bool {
 		if !dial.IsValid() { // only an empty pool opens a new connection, so empty it slowly
-			return !c.closeIfReplica(ctx)
+			return !c.closeNext(ctx)
 		}
 
 		conn := dial.Call([]reflect.Value{reflect.ValueOf(ctx)})[0].Interface().(connection)
@@ -27,25 +27,22 @@ func (c *Conn) newSwitchover() *script.Switchover {
 	}
 
 	return script.NewSwitchover(reachesPrimary, func(ctx context.Context) {
-		for c.closeIfReplica(ctx) {
+		for c.closeNext(ctx) {
 		}
 	})
 }
 
-// closeIfReplica closes the pool's next connection unless it leads to a primary, and reports whether it has.
-func (c *Conn) closeIfReplica(ctx context.Context) bool {
+// closeNext closes the pool's next connection, and reports whether it led to a replica. Returning a good connection to
+// the pool could make rueidis panic: see sendWait.
+func (c *Conn) closeNext(ctx context.Context) (wasReplica bool) {
 	if failedToConnect(c.prepareFallback(ctx, "")) {
 		return false
 	}
 
-	conn, release := c.client.Dedicate()
-	if c.isPrimary(ctx, conn) {
-		release()
-		return false
-	}
+	conn, _ := c.client.Dedicate()
+	defer conn.Close()
 
-	conn.Close()
-	return true
+	return !c.isPrimary(ctx, conn)
 }
 
 // A connection is a dedicated client, or one of rueidis's internal connections.

@@ -25,18 +25,28 @@ import (
 // Gate returns the circuit breaker for the server that owns key, for use by package lockkeeper. The
 // result is internal and not part of the stable API.
 func (c *Conn) Gate(key string) *breaker.Breaker {
+	owner, isKnown := c.rangeOf(key)
+	if !isKnown {
+		return c.breaker
+	}
+
+	return c.breakers.Get(owner.Primary, c.describeNode)
+}
+
+// rangeOf looks up key in the Conn's copy of a cluster's slot map.
+func (c *Conn) rangeOf(key string) (r script.SlotRange, isKnown bool) {
 	ranges := c.slots.Load()
 	if ranges == nil || key == "" {
-		return c.breaker
+		return r, false
 	}
 
 	slot := int64(script.Slot(key))
 	i, _ := slices.BinarySearchFunc(*ranges, slot, func(r script.SlotRange, slot int64) int { return cmp.Compare(r.Last, slot) })
 	if i == len(*ranges) {
-		return c.breaker
+		return r, false
 	}
 
-	return c.breakers.Get((*ranges)[i].Primary, c.describeNode)
+	return (*ranges)[i], true
 }
 
 // describeNode is describeServer for a primary of a cluster. Valkey-go itself pipelines all requests but those with WAIT.

@@ -40,7 +40,8 @@
 //
 // After a switchover behind a single address, the Conn closes the idle connections to the old primary in
 // the pool for blocking commands. Through a wrapper of the client, it closes them only one at a time,
-// and many can cost a lease. Pass New the unwrapped client, or set ClientOption.BlockingPoolCleanup.
+// and many can cost a lease. Pass New the unwrapped client, or set ClientOption.BlockingPoolCleanup. With
+// DisableAutoPipelining and lockkeeper.Config.Replicas, each such connection fails one acquisition attempt.
 //
 // # Timeouts
 //

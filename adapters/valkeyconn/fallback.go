@@ -121,6 +121,10 @@ func (c *Conn) CloseIdleConnections() {
 
 // needsReconnect reports whether the connection has failed or points to a replica.
 func needsReconnect(result valkey.ValkeyResult) bool {
+	return result.NonValkeyError() != nil || isFromReplica(result)
+}
+
+func isFromReplica(result valkey.ValkeyResult) bool {
 	reply, isReply := valkey.IsValkeyErr(result.Error())
-	return result.NonValkeyError() != nil || isReply && script.IsFromReplica(reply.Error())
+	return isReply && script.IsFromReplica(reply.Error())
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
@@ -26,44 +27,22 @@ const (
 	slotsRetry = 50 * time.Millisecond
 )
 
-// EvalWait implements lockkeeper.ReplicaWaiter. It uses a dedicated connection so that WAIT doesn't
-// block other requests.
+// EvalWait implements lockkeeper.ReplicaWaiter. It uses a connection from valkey-go's pool for blocking
+// commands, so that WAIT doesn't delay other requests.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
 	r := breaker.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
 func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
-	var results []valkey.ValkeyResult
-	send := func(conn valkey.DedicatedClient) error {
-		results = conn.DoMulti(ctx, waitCommands(conn, r)...)
-		if slices.ContainsFunc(results, needsReconnect) {
-			conn.Close() // instead of returning it to the pool, which makes valkey-go panic after MASTERDOWN
-		}
-
-		return cmp.Or(results[0].NonValkeyError(), results[len(r.Calls)].NonValkeyError())
-	}
-
-	missedPrimary := func(err error) bool {
-		if err != nil {
-			return script.DialError(err) != nil
-		}
-
-		return isMoved(results[0]) // a dedicated connection doesn't follow redirections
-	}
-
 	began := time.Now()
-	err := c.client.Dedicated(send)
-	for !c.OneServer() && missedPrimary(err) && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
-		err = c.client.Dedicated(send)
+	results := c.sendWait(ctx, r)
+	for !c.OneServer() && missedPrimary(results[0]) && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
+		results = c.sendWait(ctx, r)
 	}
 
-	if err != nil {
+	if err := cmp.Or(results[0].NonValkeyError(), results[len(r.Calls)].NonValkeyError()); err != nil {
 		return nil, 0, failure(ctx, err)
-	}
-
-	if len(r.Calls) > 1 && slices.ContainsFunc(results, isMoved) {
-		c.finder.Start() // the calls were grouped by outdated slots
 	}
 
 	value, err := r.Reply(func(i int) (any, error) { return replyOrFailure(ctx, results[i]) })
@@ -82,8 +61,64 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 	return value, int(have), nil
 }
 
+// sendWait sends the calls and WAIT on one connection, and returns their results.
+//
+// It never releases a dedicated client. Valkey-go would clean up its connection with UNSUBSCRIBE and PING, and panics in a
+// goroutine of its own if Redis refuses that PING, as it does when it can't save. Checking first would leave a race.
+// DoMulti borrows from the same pool, because WAIT is a blocking command, and needs no cleanup.
+func (c *Conn) sendWait(ctx context.Context, r breaker.WaitRequest) []valkey.ValkeyResult {
+	if c.OneServer() {
+		results := c.client.DoMulti(ctx, waitCommands(c.client, r)...)
+		if slices.ContainsFunc(results, isFromReplica) {
+			c.closeLastPooled(ctx)
+		}
+
+		return results
+	}
+
+	// The cluster client's own DoMulti would redirect a call without its WAIT.
+	node := c.primaryOf(r.Key())
+	if node == nil { // let valkey-go find it, at the cost of a connection
+		c.finder.Start()
+		conn, _ := c.client.Dedicate()
+		defer conn.Close()
+
+		return conn.DoMulti(ctx, waitCommands(conn, r)...)
+	}
+
+	results := node.DoMulti(ctx, waitCommands(node, r)...)
+	if slices.ContainsFunc(results, isMoved) || slices.ContainsFunc(results, needsReconnect) {
+		c.finder.Start()
+	}
+
+	return results
+}
+
+// primaryOf returns a client for the cluster node that owns key, or nil if a slot map is missing or outdated.
+func (c *Conn) primaryOf(key string) valkey.Client {
+	owner, isKnown := c.rangeOf(key)
+	if !isKnown {
+		return nil
+	}
+
+	hasOnlyPort := strings.HasPrefix(owner.Addr, ":")
+	for addr, node := range c.client.Nodes() {
+		if addr == owner.Addr || hasOnlyPort && strings.HasSuffix(addr, owner.Addr) {
+			return node
+		}
+	}
+
+	return nil
+}
+
+// closeLastPooled closes the connection that the pool for blocking commands would lend next, which is the one that was
+// last returned. Valkey-go discards it when the command after QUIT fails.
+func (c *Conn) closeLastPooled(ctx context.Context) {
+	c.client.DoMulti(ctx, c.client.B().Arbitrary("QUIT").Build(), c.pingCommand("").Blocking())
+}
+
 // waitCommands returns a command for each call, followed by WAIT.
-func waitCommands(conn valkey.DedicatedClient, r breaker.WaitRequest) []valkey.Completed {
+func waitCommands(conn valkey.CommandClient, r breaker.WaitRequest) []valkey.Completed {
 	verb := "EVAL"
 	if r.IsDigest {
 		verb = "EVALSHA"
@@ -102,6 +137,11 @@ func waitCommands(conn valkey.DedicatedClient, r breaker.WaitRequest) []valkey.C
 	}
 
 	return append(commands, conn.B().Wait().Numreplicas(int64(r.Replicas)).Timeout(r.Timeout.Milliseconds()).Build())
+}
+
+// missedPrimary reports whether a request has not reached the cluster node that owns its key.
+func missedPrimary(result valkey.ValkeyResult) bool {
+	return script.DialError(result.NonValkeyError()) != nil || isMoved(result)
 }
 
 func isMoved(result valkey.ValkeyResult) bool {

@@ -2,7 +2,9 @@ package script
 
 import (
 	"cmp"
+	"net"
 	"slices"
+	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
@@ -33,6 +35,7 @@ func Slot(key string) uint16 {
 type SlotRange struct {
 	First, Last int64
 	Primary     string // node ID
+	Addr        string // the primary's host:port; the host is empty if the cluster doesn't announce one
 }
 
 // ParseSlotRanges parses a CLUSTER SLOTS reply into sorted ranges. It returns nil for a malformed reply. See
@@ -50,7 +53,11 @@ func ParseSlotRanges(reply any) (ranges []SlotRange) {
 			return nil
 		}
 
-		ranges = append(ranges, SlotRange{Number(fields[0]), Number(fields[1]), primary[2]})
+		port := Number(fields[2].([]any)[1])
+		ranges = append(ranges, SlotRange{
+			First: Number(fields[0]), Last: Number(fields[1]),
+			Primary: primary[2], Addr: net.JoinHostPort(primary[0], strconv.FormatInt(port, 10)),
+		})
 	}
 
 	slices.SortFunc(ranges, func(a, b SlotRange) int { return cmp.Compare(a.First, b.First) })
