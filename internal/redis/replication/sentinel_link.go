@@ -25,6 +25,7 @@ type sentinelLink struct {
 	conn   net.Conn // nil while disconnected
 	used   time.Time
 	failed time.Time
+	view   View // its last response that belonged to this deployment
 }
 
 type sentinelResult struct {

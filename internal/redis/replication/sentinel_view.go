@@ -94,6 +94,23 @@ func (v View) lists(runID string) bool {
 	return slices.ContainsFunc(v.Replicas, func(w Watched) bool { return w["runid"] == runID })
 }
 
+// sharesProcessWith reports whether two Sentinels know a common server or Sentinel. It compares run IDs, because another
+// deployment can reuse names and addresses.
+func (v View) sharesProcessWith(other View) bool {
+	theirs := other.runIDs()
+	return slices.ContainsFunc(v.runIDs(), func(id string) bool { return slices.Contains(theirs, id) })
+}
+
+func (v View) runIDs() (ids []string) {
+	for _, w := range slices.Concat([]Watched{v.Primary}, v.Replicas, v.Peers) {
+		if id := w["runid"]; id != "" {
+			ids = append(ids, id)
+		}
+	}
+
+	return ids
+}
+
 // Views contains one View for each Sentinel that responded.
 type Views []View
 

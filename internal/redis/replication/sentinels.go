@@ -174,7 +174,10 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 	var refusal error
 	for i, a := range answers {
 		switch {
+		case a.err == nil && !s.isOwn(links[i].addr, a.view):
+			a.err = fmt.Errorf("the Sentinel at %s belongs to another deployment", links[i].addr)
 		case a.err == nil:
+			links[i].view = a.view
 			views = append(views, a.view)
 			continue
 		case errors.Is(a.err, ErrCantWait), errors.Is(a.err, ErrSentinelRefuses):
@@ -191,4 +194,14 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 	}
 
 	return views, cmp.Or(refusal, err)
+}
+
+// isOwn reports whether the view that addr has returned describes this deployment. A discovered address can pass to a
+// Sentinel of another one whose primary has the same name, as when Kubernetes reuses a pod's IP. Its view would look like
+// a failover.
+//
+// Each link's last view counts as evidence, so a configured Sentinel that has lost its state can't discredit the others.
+func (s *sentinels) isOwn(addr string, v View) bool {
+	return slices.Contains(s.cfg.Addrs, addr) ||
+		slices.ContainsFunc(s.links, func(l *sentinelLink) bool { return l.view.sharesProcessWith(v) })
 }
