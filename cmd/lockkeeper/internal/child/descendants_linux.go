@@ -153,9 +153,12 @@ func (g *group) noteSessions() { g.findDescendants(g.candidates(true), true) }
 // others returns the descendants that have left the command's process group, such as those run by timeout or by a
 // shell's job control, and reaps any that have exited. Descendants that have also left our session, as under su -c,
 // are included only once the command is being terminated.
-func (g *group) others() []int {
-	self, all := os.Getpid(), g.candidates(g.isTerminating)
-	descendants := g.findDescendants(all, g.isTerminating)
+func (g *group) others() []int { return g.outsideGroup(g.isTerminating) }
+
+// outsideGroup is like others, but the caller decides whether to include other sessions.
+func (g *group) outsideGroup(inAllSessions bool) []int {
+	self, all := os.Getpid(), g.candidates(inAllSessions)
+	descendants := g.findDescendants(all, inAllSessions)
 	g.known = descendants
 	var others []int
 	for _, p := range all {

@@ -19,8 +19,9 @@ func (*group) names() []string { return nil }
 // ourSession returns -1, because this system doesn't expose sessions in /proc.
 func ourSession() int { return -1 }
 
-// others returns nil, because only the process group is tracked on this system.
-func (*group) others() []int { return nil }
+// others and outsideGroup return nil, because only the process group is tracked on this system.
+func (*group) others() []int           { return nil }
+func (*group) outsideGroup(bool) []int { return nil }
 
 func (*group) noteSessions() {}
 

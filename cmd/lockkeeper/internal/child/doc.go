@@ -17,5 +17,6 @@
 // descendants. Neither mechanism can kill another user's processes. On Windows, the group is a job object, which is
 // terminated when this process exits.
 //
-// The group keeps running while this process is suspended by SIGSTOP.
+// The group keeps running while this process is suspended by SIGSTOP. For Ctrl-Z, see Command.Terminal and
+// [Suspender].
 package child

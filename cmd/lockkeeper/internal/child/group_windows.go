@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"os/user"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
@@ -145,6 +146,11 @@ func (g *group) noteSessions()    {}
 // handleStop and handleCtrlZ are never called, because Windows has no job control.
 func (*supervisor) handleStop(context.Context, syscall.Signal) {}
 func (*supervisor) handleCtrlZ(context.Context)                {}
+
+// notifyCtrlZ does nothing for the same reason, so stopSelf and killLater are never called either.
+func notifyCtrlZ(chan<- os.Signal)                 {}
+func stopSelf()                                    {}
+func (*group) killLater(time.Time) (cancel func()) { return func() {} }
 
 // release does nothing, because a job can't outlive this process.
 func (g *group) release() {}

@@ -20,12 +20,14 @@ type guard struct {
 }
 
 // guardScript takes a session ID and a mark as arguments, and reads the command's process group ID from its input.
-// It kills that group, and then every process in the session that has the mark in its environment, repeating until
-// it finds no new ones. It uses only portable shell syntax and builtins.
 const guardScript = `trap '' HUP INT TERM
 session=$1 mark=$2
 read group && read ended && exit
-[ "$group" ] && kill -9 "-$group"
+` + killScript
+
+// killScript kills $group, and then every process in $session that has $mark in its environment, repeating until it
+// finds no new ones. It uses only portable shell syntax and builtins.
+const killScript = `[ "$group" ] && kill -9 "-$group"
 [ "$mark" ] || exit
 found= before=-
 while [ "$found" != "$before" ]; do
@@ -78,16 +80,21 @@ func (g *guard) dismiss() {
 	_ = g.cmd.Wait()
 }
 
-// killLaterScript takes a delay in seconds, followed by the targets. If its parent has died in the meantime, the guard
-// has killed them, and their IDs may have been reused.
-const killLaterScript = `sleep "$1" && shift && kill -0 "$PPID" && kill -9 "$@"`
+// killLaterScript takes a delay in seconds, the variables of killScript, and further process IDs. If its parent has died in
+// the meantime, the guard has killed them, and their IDs may have been reused.
+const killLaterScript = `sleep "$1" && kill -0 "$PPID" || exit
+session=$2 mark=$3 group=$4
+shift 4
+kill -9 "-$group" "$@"
+` + killScript
 
-// killLater kills processes at the given time, even if this process is suspended then. A negative target is a process
-// group. It does nothing if there is no shell. The caller must call cancel.
-func killLater(at time.Time, targets []int) (cancel func()) {
-	cmd := exec.Command("/bin/sh", "-c", killLaterScript, "timer", fmt.Sprintf("%.3f", max(0, time.Until(at).Seconds())))
-	for _, target := range targets {
-		cmd.Args = append(cmd.Args, strconv.Itoa(target))
+// killLater kills the command and its descendants at the given time, even if this process is suspended then. It does
+// nothing if there is no shell. The caller must call cancel.
+func (g *group) killLater(at time.Time) (cancel func()) {
+	delay := fmt.Sprintf("%.3f", max(0, time.Until(at).Seconds()))
+	cmd := exec.Command("/bin/sh", "-c", killLaterScript, "timer", delay, strconv.Itoa(ourSession()), g.mark, strconv.Itoa(g.id))
+	for _, pid := range g.outsideGroup(true) {
+		cmd.Args = append(cmd.Args, strconv.Itoa(pid))
 	}
 
 	cmd.Env, cmd.Dir = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}, "/"

@@ -147,17 +147,24 @@ func (s *supervisor) handleStop(ctx context.Context, sig syscall.Signal) {
 // suspend stops our whole process group, including any calling script, as the shell expects. It returns when we are
 // resumed.
 func (s *supervisor) suspend() {
-	others := s.group.others()
-	for _, pid := range others { // the terminal doesn't stop these, and we can't supervise them while suspended
+	for _, pid := range s.group.others() { // the terminal doesn't stop these, and we can't supervise them while suspended
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 	}
 
 	if s.KillDeadline != nil { // someone may resume the command without us
-		cancel := killLater(s.KillDeadline(), append(others, -s.group.id))
+		cancel := s.group.killLater(s.KillDeadline())
 		defer cancel()
 	}
 
 	_ = syscall.Kill(0, syscall.SIGTTIN) // not SIGTSTP, which we catch
+	time.Sleep(signalDelay)
+}
+
+func notifyCtrlZ(signals chan<- os.Signal) { signal.Notify(signals, syscall.SIGTSTP) }
+
+// stopSelf stops this process, and returns when it is resumed. The terminal has already stopped the rest of our group.
+func stopSelf() {
+	_ = syscall.Kill(syscall.Getpid(), syscall.SIGTTIN) // not SIGTSTP, which we catch
 	time.Sleep(signalDelay)
 }
 

@@ -160,9 +160,13 @@ func runSchedule(ctx context.Context, a *cli.App, t scheduleFile, o runOptions) 
 	out := a.NewAsyncWriter(a.Stdout)
 	defer out.Close()
 
+	suspender := child.NewSuspender()
+	defer suspender.Close()
+
 	runner := &jobRunner{
 		App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, spread: o.spread, lostGrace: t.TTL / 5,
 		pings: newOutbox(), failureHooks: newOutbox(), metrics: own.Schedule(t.Name), background: child.NewBackground(), throttle: child.NewThrottle(),
+		suspender: suspender,
 	}
 	jobs := &deployer{jobRunner: runner, locks: locks, watcher: o.watcher, keepsOutput: o.keepsOutput}
 	jobs.accept(t)

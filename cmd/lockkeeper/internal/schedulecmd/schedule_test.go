@@ -245,7 +245,7 @@ ttl: 20s
 
 	f.server.Kill()
 	f.waitForOutput("told")
-	const killed = "its lock was lost: killed with SIGKILL because it did not exit in time after SIGTERM: "
+	const killed = "its lock was lost: killed with SIGKILL because it did not exit in time: "
 	process.WaitForLog(`outcome=lost error="` + killed) // long before its grace period is over
 
 	f.server.Restart()
