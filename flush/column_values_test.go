@@ -291,7 +291,7 @@ func TestDescribeDisambiguatesKeyPartAndField(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := Mapping{
 				Keys: "p:{id}", Table: "p", Take: tt.take, Key: []Column{{Name: "id", Type: Text}},
-				Columns: []Column{{Name: "other", Field: "id", Type: Text}, {Name: "n", Type: Int64}},
+				Columns: []Column{{Name: "other", Field: "id", Type: Text}, {Name: "n", Type: Int64, Overwrite: true}},
 			}
 
 			descriptions, err := Describe([]Mapping{m})

@@ -40,7 +40,7 @@ func (w *world) reinterpretKeys(event string) {
 	case takeRemoved:
 		w.deployEdit(event, counters, func(m *Mapping) { m.Take, m.Columns[0].Merge = false, "" })
 	case addRemoved:
-		w.deployEdit(event, counters, func(m *Mapping) { m.Columns[0].Merge = "" })
+		w.deployEdit(event, counters, func(m *Mapping) { m.Columns[0].Merge, m.Columns[0].Overwrite = "", true })
 	}
 }
 

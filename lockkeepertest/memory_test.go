@@ -148,7 +148,7 @@ func TestMemoryRunsAListWithAfter(t *testing.T) {
 		_, err = db.Exec("CREATE TABLE orders (id INTEGER PRIMARY KEY, status TEXT)")
 		require.NoError(t, err)
 
-		each := &flush.Each{Value: "{id}:{status}"}
+		each := &flush.Each{Value: "{id}:{status}", Oldest: flush.Left}
 		columns := []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "status", Type: flush.Text}}
 		engine, err := flush.Open(t.Context(), locks, db, sqlfence.SQLite, flush.Config{Job: "job", Mappings: []flush.Mapping{
 			{Keys: "orders", Source: flush.Lists, Each: each, Take: true, Table: "orders", Write: flush.Insert, Columns: columns},

@@ -186,7 +186,7 @@ func TestElementsOfEachSource(t *testing.T) {
 			columns: []string{"sku text", "n int64 value"}, write: []any{"HSET", "k", "a", "[1]", "b", "[2]"},
 		},
 		"each element of lists": {
-			source: flush.Lists, each: flush.Each{Path: "items"}, columns: []string{"sku text $name", "n int64"},
+			source: flush.Lists, each: flush.Each{Path: "items", Oldest: flush.Left}, columns: []string{"sku text $name", "n int64"},
 			write: []any{"RPUSH", "k", `{"items": {"a": {"n": 1}}}`, `{"items": "{\"b\": {\"n\": 2}}"}`},
 		},
 		"a stream": {

@@ -28,7 +28,7 @@ func TestMappingThatLeavesItsJobIsChecked(t *testing.T) {
 	latest.Table, latest.Write, latest.Create = "latest", "", true
 	copies := func(columns ...string) flush.Mapping {
 		return flush.Mapping{
-			Keys: "post:{id}", Table: "post", Write: flush.Update,
+			Keys: "post:{id}", Table: "post", Write: flush.Update, Absent: flush.AbsentNull,
 			Key: flushtest.Columns("id int64"), Columns: flushtest.Columns(columns...),
 		}
 	}

@@ -34,7 +34,7 @@ func orderKinds() map[string]orderKind {
 		},
 		"keyed list": {
 			mapping: flush.Mapping{
-				Keys: "orders", Source: flush.Lists, Each: json, Take: true,
+				Keys: "orders", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Oldest: flush.Left}, Take: true,
 				Key: flushtest.Columns("id int64 n"),
 			},
 			push: pushJSON,
@@ -64,7 +64,7 @@ func orderKinds() map[string]orderKind {
 func (k orderKind) withColumns(columns ...string) flush.Mapping {
 	m := k.mapping
 	m.Table = "orders"
-	m.Columns = flushtest.Columns(slices.Concat([]string{"n int64"}, columns)...)
+	m.Columns = flushtest.Overwritten(slices.Concat([]string{"n int64"}, columns)...)
 	return m
 }
 

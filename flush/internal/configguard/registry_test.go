@@ -159,7 +159,7 @@ func TestSecondJobPausesIfItsHashFieldsOverlap(t *testing.T) {
 		return flush.Mapping{
 			Keys: "post:{id}", Take: takes, Table: table, Create: true,
 			Key: flushtest.Columns("id int64"),
-			Columns: append(flushtest.Columns(columns...), flush.Column{
+			Columns: append(flushtest.Overwritten(columns...), flush.Column{
 				Name: "at", Type: flush.Timestamp, Default: &now,
 			}),
 		}
@@ -168,7 +168,7 @@ func TestSecondJobPausesIfItsHashFieldsOverlap(t *testing.T) {
 		return flush.Mapping{
 			Keys: "post:{id}", Each: &flush.Each{Name: name}, Take: takes, Table: table, Create: true,
 			Key:     flushtest.Columns("id int64", part),
-			Columns: flushtest.Columns("n int64 value"),
+			Columns: flushtest.Overwritten("n int64 value"),
 		}
 	}
 	for name, tt := range map[string]struct {
@@ -230,7 +230,7 @@ func TestDottedFieldConflictsWithOtherJobOnlyAsJSONPath(t *testing.T) {
 	daily := flush.Mapping{
 		Keys: "post:{id}", Take: true, Table: "daily", Create: true,
 		Key:     flushtest.Columns("id int64"),
-		Columns: flushtest.Columns("n int64 views.today"),
+		Columns: flushtest.Overwritten("n int64 views.today"),
 	}
 	totals := flush.Mapping{
 		Keys: "post:{id}", Follow: true, Table: "totals", Create: true,

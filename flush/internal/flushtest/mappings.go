@@ -17,6 +17,16 @@ func Columns(texts ...string) (columns []flush.Column) {
 	return columns
 }
 
+// Overwritten is like [Columns], with merge: replace on each column.
+func Overwritten(texts ...string) []flush.Column {
+	columns := Columns(texts...)
+	for i := range columns {
+		columns[i].Overwrite = true
+	}
+
+	return columns
+}
+
 // Players is the default mapping. It writes each dirty player:{id} hash to a row.
 func Players() flush.Mapping {
 	return flush.Mapping{
@@ -82,7 +92,7 @@ const SelectUsers = "SELECT id, name FROM users ORDER BY id"
 func Products() flush.Mapping {
 	return flush.Mapping{
 		Keys: "product:{id}", Follow: true, Table: "product", Create: true,
-		Key: Columns("id int64"), Columns: Columns("sku text data.sku", "size int64 data.sizes.0", "name text"),
+		Key: Columns("id int64"), Columns: Overwritten("sku text data.sku", "size int64 data.sizes.0", "name text"),
 	}
 }
 
@@ -91,7 +101,7 @@ const SelectProducts = "SELECT id, sku, size, name FROM product ORDER BY id"
 
 // Forms writes a whole hash to one column, as JSON.
 func Forms() flush.Mapping {
-	return flush.Mapping{Keys: "form:{id}", Follow: true, Table: "form", Create: true, Key: Columns("id int64"), Columns: Columns("answers json .", "size int64")}
+	return flush.Mapping{Keys: "form:{id}", Follow: true, Table: "form", Create: true, Key: Columns("id int64"), Columns: Overwritten("answers json .", "size int64")}
 }
 
 // Carts writes a row for each field of a hash, and deletes the rows of removed fields.

@@ -225,7 +225,7 @@ func TestNewRowLacksAFieldThatIsNotNull(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{
 		Keys: "post:{id}", Take: true, Table: "post", Key: flushtest.ViewCounts().Key,
-		Columns: []flush.Column{{Name: "title", Type: flush.Text}, {Name: "views", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "title", Type: flush.Text}, {Name: "views", Type: flush.Int64, Overwrite: true}},
 	}
 	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {
 		env.CreatePosts().Do("HSET", "post:4", "views", 5)

@@ -75,7 +75,7 @@ func TestElementsAreTakenTogether(t *testing.T) {
 func TestCustomSQLRunsForEachElement(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "ids"}, Take: true, Name: "views",
+		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "ids", Oldest: flush.Left}, Take: true, Name: "views",
 		Values: flushtest.Columns("id int64 value", "n int64 $.n"),
 		SQL:    []string{"UPDATE post SET views = views + :n WHERE id = :id"},
 	}).CreatePosts()
@@ -92,7 +92,7 @@ func TestTakeLeavesJSONThatNoColumnUses(t *testing.T) {
 	m := flush.Mapping{
 		Keys: "stats:{id}", Take: true, Table: "stats", Create: true,
 		Key:     flushtest.Columns("id int64"),
-		Columns: flushtest.Columns("n int64 meta.views", "m int64 meta.é😀.1"),
+		Columns: flushtest.Overwritten("n int64 meta.views", "m int64 meta.é😀.1"),
 	}
 	left := []string{
 		`{"title": "views"}`,
@@ -221,7 +221,7 @@ func TestInvalidTextInJSONAffectsOnlyItsColumn(t *testing.T) {
 func TestInvalidMemberNameIsNoPrimaryKey(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "."}, Take: true, Table: "tag", Create: true,
+		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: ".", Oldest: flush.Left}, Take: true, Table: "tag", Create: true,
 		Key: flushtest.Columns("tag text name"), Columns: flushtest.Columns("n int64 value"),
 	})
 	env.Do("RPUSH", "batches", `{"a\ud83d": 1}`, `{"a\ud83e": 2}`, `{"a": 3}`)

@@ -14,7 +14,7 @@ import (
 func slowPosts(table string) flush.Mapping {
 	return flush.Mapping{
 		Keys: "post:{id}", Take: true, Scan: time.Hour, Table: table,
-		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("likes int64"),
+		Key: flushtest.Columns("id int64"), Columns: flushtest.Overwritten("likes int64"),
 	}
 }
 

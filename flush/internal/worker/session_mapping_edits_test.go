@@ -72,6 +72,7 @@ func TestEditReplaysNoOldValue(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewCounts()
 	m.Columns[0].Merge = ""
+	m.Columns[0].Overwrite = true
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 	env.Do("HSET", "views", "post_4", 1)
 	env.RunPass()

@@ -163,7 +163,7 @@ func TestPassFindsTheRowOfAnUpdate(t *testing.T) {
 	for name, takes := range map[string]bool{"dirty key": false, "consumed entry": true} {
 		views := flush.Mapping{
 			Keys: "views:{id}", Source: flush.Strings, Take: takes, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
-			Key: id, Columns: flushtest.Columns("views int64"),
+			Key: id, Columns: flushtest.Overwritten("views int64"),
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -188,11 +188,11 @@ func TestPassDoesNotWaitForAJobWithoutAWorker(t *testing.T) {
 	id := flushtest.Columns("id int64")
 	views := flush.Mapping{
 		Keys: "views:{id}", Source: flush.Strings, Take: true, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
-		Key: id, Columns: flushtest.Columns("views int64"),
+		Key: id, Columns: flushtest.Overwritten("views int64"),
 	}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), views)
 	env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint, views bigint)")
-	posts := flush.Mapping{Keys: "post:{id}", Take: true, Table: "post", Key: id, Columns: flushtest.Columns("likes int64")}
+	posts := flush.Mapping{Keys: "post:{id}", Take: true, Table: "post", Key: id, Columns: flushtest.Overwritten("likes int64")}
 	env.WithJobName("posts").WithMappings(posts).RunPass()
 
 	env.Do("SET", "views:7", "5")
@@ -300,7 +300,7 @@ func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 			Key: post, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
 		},
 		{
-			Keys: "latest", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
+			Keys: "latest", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Oldest: flush.Left}, Take: true,
 			Table: "latest", Key: id, Columns: post,
 		},
 		{
@@ -484,6 +484,7 @@ func TestOtherForeignKeyViolationsAreParked(t *testing.T) {
 	latest := lateEvents()
 	latest.Keys, latest.Table = "latest", "latest"
 	latest.Write = ""
+	latest.Each.Oldest = flush.Left
 	latest.Key, latest.Columns = flushtest.Columns("id int64"), flushtest.Columns("post int64")
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.CreateChildren("event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)",

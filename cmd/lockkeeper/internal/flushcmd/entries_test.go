@@ -62,7 +62,7 @@ func TestStatusNamesDiscardedFields(t *testing.T) {
 func TestCommandsNameWaitingMapping(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a paused mapping")
 	t.Parallel()
-	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: fixes, source: list, each: {value: json}, take: true, name: fixes,
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: fixes, source: list, each: {value: json, oldest: left}, take: true, name: fixes,
      after: [events], values: {n: int64}, sql: ["UPDATE event SET n = n + 1 WHERE n = :n"]}
 `)
 	env.Flush("pause", "--reason=migration", "--table=events").Assert(t, cli.ExitOK, "is paused", "")

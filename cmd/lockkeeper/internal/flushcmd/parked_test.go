@@ -115,7 +115,7 @@ func TestParkedKeysCanBeListedRetriedAndDropped(t *testing.T) {
 func TestRetryWarnsOfOverwrites(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`
-  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true,
+  - {keys: orders, source: list, each: {value: json, oldest: left}, take: true, table: orders, create: true,
      key: {id: int64}, columns: {step: int64}}`)
 	env.Exec("INSERT INTO orders (id, step) VALUES (1, 0)")
 	env.Exec(`CREATE TRIGGER reject BEFORE UPDATE ON orders WHEN new.step = 1

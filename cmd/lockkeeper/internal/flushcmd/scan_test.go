@@ -54,7 +54,7 @@ func TestDrainFailsIfScanRefusedDeletes(t *testing.T) {
 // A placeholder with a * matches colons, but yields to a later mapping that matches the name without them.
 func TestWildcardPlaceholderMatchesColons(t *testing.T) {
 	t.Parallel()
-	const rest = `create: true, key: {who: text, day: text}, columns: {n: int64}}` + "\n"
+	const rest = `create: true, key: {who: text, day: text}, columns: {n: {type: int64, merge: replace}}}` + "\n"
 	env := newEnvWithMappings(t, `  - {keys: "hits:{who*}:{day}", source: string, take: true, table: hits, `+rest+
 		`  - {keys: "hits:eu:{who}:{day}", source: string, take: true, table: eu, `+rest+
 		`  - {keys: "hits:a:b:c", source: string, take: true, table: fixed, create: true, `+
@@ -82,7 +82,7 @@ func TestWildcardPlaceholderMatchesColons(t *testing.T) {
 // Keys that share a pattern's prefix but match no mapping get a note, and don't fail the health check.
 func TestPlanAndStatusNoteUnmatchedKeys(t *testing.T) {
 	t.Parallel()
-	const rest = `source: string, create: true, key: {id: int64}, columns: {n: int64}}` + "\n"
+	const rest = `source: string, create: true, key: {id: int64}, columns: {n: {type: int64, merge: replace}}}` + "\n"
 	env := newEnvWithMappings(t, `  - {keys: "lo{id}:n", take: true, table: lo, `+rest+
 		`  - {keys: "user:{id}", table: users, `+rest)
 	env.Server.Do(t, "MSET", "lo1:n", "1", "lo1:m", "1", "lo2", "1", "user:7:sessions", "1", "other", "1")

@@ -44,7 +44,7 @@ func TestCountersAndQueuesAreShownWithoutConfigFile(t *testing.T) {
 
 func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	t.Parallel()
-	const orders = "  - {keys: orders, source: list, each: {value: json}, take: true, " +
+	const orders = "  - {keys: orders, source: list, each: {value: json, oldest: left}, take: true, " +
 		"table: orders, create: true, key: {id: int64}, columns: {step: int64}}"
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(orders)
 	env.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
