@@ -84,6 +84,7 @@ func TestDeleteStaysParkedWhileAnotherMappingHidesItsKey(t *testing.T) {
 			wrong.RunPassWith(s)
 			wrong.RunPassWith(s) // looks for parked keys that have left Redis
 			env.AssertDirtyAndParked(0, 1)
+			env.AssertContains(env.AllParked()[0].Reason, "remove it with flush parked drop")
 
 			env.RunPass()
 			env.AssertRows(flushtest.SelectPlayers, "")
