@@ -97,6 +97,8 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 		return nil, err
 	}
 
+	s.db.ExceptOtherSpellings(ctx, e.job)
+
 	const defaultDifferences = 20
 	found, err := e.reconciler(s.db).Verify(ctx, routes, reconcile.VerifyOptions{
 		Sample:      o.Sample,

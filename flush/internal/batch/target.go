@@ -29,11 +29,14 @@ func (c *Change) Target() string {
 // only cost is that one waits for the other.
 func FoldKey(text string) string {
 	text = strings.TrimRight(text, " ")
-	text = strings.Map(foldLetter, text)
+	text = FoldLetters(text)
 
 	// The letter ß equals "s" in some collations and "ss" in others, so all three fold to "s".
 	return strings.ReplaceAll(text, "ss", "s")
 }
+
+// FoldLetters returns text in lower case and without Latin accents.
+func FoldLetters(text string) string { return strings.Map(foldLetter, text) }
 
 // foldLetter returns a letter in lower case and without its accent. For a combining accent, it returns -1, which makes
 // strings.Map drop it.

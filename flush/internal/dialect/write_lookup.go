@@ -46,7 +46,7 @@ func (w *writer) combineByUnifiedKeys(ctx context.Context, rows, keys [][]any) (
 		unified[n] = slices.Clone(key[:len(p.table.Key)])
 	}
 	for _, i := range p.ambiguousKeys {
-		if err := w.unifyKeyColumn(ctx, i, keys, unified); err != nil {
+		if err := p.unifyKeyColumn(ctx, w.tx, i, keys, unified); err != nil {
 			return combinedRows{}, err
 		}
 	}
@@ -55,8 +55,8 @@ func (w *writer) combineByUnifiedKeys(ctx context.Context, rows, keys [][]any) (
 
 // unifyKeyColumn asks the database which keys are equal in column i, and gives each of them the earliest one's value
 // in unified. For example, Ann, Bob, ann becomes Ann, Bob, Ann.
-func (w *writer) unifyKeyColumn(ctx context.Context, i int, keys, unified [][]any) error {
-	values, err := w.plan.server.listKeys(w.plan, i, keys)
+func (p *plan) unifyKeyColumn(ctx context.Context, q Queryer, i int, keys, unified [][]any) error {
+	values, err := p.server.listKeys(p, i, keys)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (w *writer) unifyKeyColumn(ctx context.Context, i int, keys, unified [][]an
 		unified[n][i] = keys[earliest][i]
 		return nil
 	}
-	return query(ctx, w.tx, useEarliest, text, values.args...)
+	return query(ctx, q, useEarliest, text, values.args...)
 }
 
 // lookUpAndWrite is the slow path: it locks the existing rows, inserts the missing ones, and then updates the existing

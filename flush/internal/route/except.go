@@ -6,14 +6,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 )
 
-// Excepts reports whether a Redis key matches one of the mapping's exceptions.
+// Excepts reports whether a Redis key matches one of the mapping's exceptions, or would change the rows of such a key.
 func (r *Route) Excepts(key string) bool {
 	for _, exception := range r.Except {
 		if _, matches := exception.Match(key); matches {
 			return true
 		}
 	}
-	return false
+
+	alsoExcepts := r.AlsoExcepts.Load()
+	return alsoExcepts != nil && (*alsoExcepts)(key)
 }
 
 // ExceptsRow reports whether the stored rows with this PK prefix are those of an excepted Redis key.

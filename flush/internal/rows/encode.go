@@ -85,6 +85,17 @@ func (m *Mapper) fieldColumnsOutermostFirst() []int {
 // KeyName returns the Redis key that a row belongs to. row may be just the PK prefix.
 func (m *Mapper) KeyName(row []any) string { return m.fillPattern(row, fromKeyPart) }
 
+// KeyPartColumns returns the indexes of the primary key columns that read a placeholder of the Redis key.
+func (m *Mapper) KeyPartColumns() []int {
+	var indexes []int
+	for i := range m.keyWidth {
+		if m.columns[i].origin == fromKeyPart {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
 // composeText rebuilds an item's name or value from a row. It uses wholeColumn, which stores the entire text. If
 // there is no such column, it assembles the text from its parts.
 func (m *Mapper) composeText(row []any, wholeColumn int, from origin) string {
