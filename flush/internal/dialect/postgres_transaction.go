@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqltx"
 )
@@ -20,7 +19,7 @@ var postgresHasIdleTimeout = fmt.Sprintf(
 // A pool saves the extra round trip if its sessions have an idle timeout of at most 30 s. On MariaDB and MySQL, where
 // there can be two, the sessions also need an innodb_lock_wait_timeout of at most 5 s.
 func (postgres) beginWithTimeouts(
-	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, _ time.Duration,
+	ctx context.Context, pool *sql.DB, opts *sql.TxOptions, _ txSettings,
 ) (*sql.Tx, sqltx.EndFunc, error) {
 	tx, end, err := sqltx.Plain(pool)(ctx, opts)
 	if err != nil {
