@@ -42,7 +42,7 @@ func (l *Ledger) ReadControl(ctx context.Context) (Control, error) {
 }
 
 // parseControl reads the replies of TIME and HGETALL, as the scripts return them.
-func parseControl(timeReply, hashReply any) Control {
+func (l *Ledger) parseControl(timeReply, hashReply any) Control {
 	pairs, _ := hashReply.([]any)
 	fields := make(map[string]string, len(pairs)/2)
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -50,6 +50,7 @@ func parseControl(timeReply, hashReply any) Control {
 		value, _ := pairs[i+1].(string)
 		fields[name] = value
 	}
+	l.resolveHashAliases(fields)
 	return Control{fields: fields, now: script.Number(timeReply)}
 }
 
@@ -185,7 +186,7 @@ func (l *Ledger) swapFields(ctx context.Context, expected, updates []string) (c 
 		return Control{}, false, err
 	}
 
-	c = parseControl(reply[controlTime], reply[controlFields])
+	c = l.parseControl(reply[controlTime], reply[controlFields])
 	l.rememberControl(c)
 	return c, script.Number(reply[controlSwapped]) == 1, nil
 }

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"strings"
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -32,6 +33,7 @@ type Ledger struct {
 	redis        *source.Redis
 	keys         Keys
 	mappingNames []string
+	hashAliases  *strings.Replacer // see SetHashAliases; nil if there are none
 
 	// deferredSets names the sorted sets of deferred marks: Keys.Waiting, then Keys.Held of each mapping.
 	deferredSets []string

@@ -137,7 +137,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Red
 	}
 
 	// An anchor stores its position in the same field as the control hash, so both are parsed alike.
-	c := parseControl(reply[positionTime], reply[positionFields])
+	c := l.parseControl(reply[positionTime], reply[positionFields])
 	l.rememberControl(c)
 	found := c.Position()
 	if found.IsBehind(a.Expected) {

@@ -142,7 +142,7 @@ func (l *Ledger) parsePage(reply []any) (Page, error) {
 
 	return Page{
 		Marks:        marks,
-		Control:      parseControl(reply[pageTime], reply[pageControl]),
+		Control:      l.parseControl(reply[pageTime], reply[pageControl]),
 		HasParked:    parseCount(reply[pageParked]) > 0,
 		HasWaiting:   waiting > 0,
 		HeldMappings: heldMappings,

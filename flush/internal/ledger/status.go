@@ -75,7 +75,7 @@ func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 		Versions: parseCount(reply[statusVersions]),
 		Parked:   parseCount(reply[statusParked]),
 		Epoch:    script.Number(reply[statusEpoch]),
-		Control:  parseControl(reply[statusTime], reply[statusControl]),
+		Control:  l.parseControl(reply[statusTime], reply[statusControl]),
 		Reports:  parseReports(now, reply[statusReports]),
 	}
 	for held := range slices.Chunk(heldSets, valuesPerSet) {
