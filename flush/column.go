@@ -85,6 +85,9 @@ type Column struct {
 	Replace bool
 
 	// Merge combines the new value with the stored one. By default, the stored value is overwritten.
+	//
+	// With Mapping.Take, a column that reads a plain number needs either Merge or Overwrite, unless it is named like a
+	// foreign key, such as user_id or userId.
 	Merge Merge `json:",omitempty"`
 
 	// Absent is the policy for a missing field. It defaults to Mapping.Absent.
@@ -109,8 +112,8 @@ type Column struct {
 	// Constant is a fixed value for every row. For example, "1" with the merge rule Add counts entries.
 	Constant *string `json:",omitempty"`
 
-	// Overwrite confirms that a consumed number is not a delta, so Merge is deliberately unset. It turns off the
-	// warnings and the pause for a forgotten Merge. The config file equivalent is "merge: replace".
+	// Overwrite confirms that a number in Redis is not a delta, so Merge is deliberately unset.
+	// The config file equivalent is "merge: replace".
 	Overwrite bool `json:"-"`
 }
 

@@ -88,13 +88,3 @@ func TestDefaultIsAdvisedOnlyForSums(t *testing.T) {
 		})
 	}
 }
-
-func TestConsumedTotalIsAdvisedToStayInRedis(t *testing.T) {
-	descriptions, err := flush.Describe([]flush.Mapping{{
-		Keys: "total:{id}", Source: flush.Strings, Take: true, Table: "posts",
-		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("likes int64"),
-	}})
-
-	require.NoError(t, err)
-	assert.Contains(t, strings.Join(descriptions[0].Warnings, "\n"), "for a running total, use follow: true or scan instead of take")
-}

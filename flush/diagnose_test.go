@@ -70,7 +70,7 @@ func createArticles(env *flushtest.Env) {
 
 // copyToArticles returns a mapping that copies the hashes a:{id} to the table of createArticles.
 func copyToArticles(columns ...string) flush.Mapping {
-	return flush.Mapping{Keys: "a:{id}", Follow: true, Table: "article", Write: flush.Update,
+	return flush.Mapping{Keys: "a:{id}", Follow: true, Table: "article", Write: flush.Update, Absent: flush.AbsentNull,
 		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns(columns...)}
 }
 
@@ -99,8 +99,8 @@ func sendCommands(env *flushtest.Env, commands string) {
 func TestDiagnoseAndPlanClassifyTheData(t *testing.T) {
 	t.Parallel()
 	deltas := flushtest.ViewIncrements("v:{id}")
-	totals := flushtest.LatestViews("v:{id}")
-	totals.Take, totals.Follow = false, true
+	const takes, adds = false, false
+	totals := flushtest.ViewTotals("v:{id}", takes, adds)
 	maxima := totals
 	maxima.Columns = []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Max}}
 	unmarked := totals
@@ -186,7 +186,7 @@ func TestDiagnoseCoversSettingsSchemaAndPauses(t *testing.T) {
 
 	findings := diagnoseJob(env.WithMappings(flushtest.LatestViews("v:{id}")))
 
-	assert.Equal(t, summarize(findings), "warning settings, note schema, warning pause", findings)
+	assert.Equal(t, summarize(findings), "note schema, warning pause", findings)
 	for _, finding := range findings {
 		assert.Equal(t, finding.Mapping, "post", finding)
 		assert.NotEqual(t, finding.Remedy, "", finding)
@@ -195,7 +195,8 @@ func TestDiagnoseCoversSettingsSchemaAndPauses(t *testing.T) {
 
 func TestDiagnoseReportsEachMistakeOnce(t *testing.T) {
 	t.Parallel()
-	overwriting := flushtest.LatestViews("v:{id}")
+	const takes, adds = false, false
+	overwriting := flushtest.ViewTotals("v:{id}", takes, adds)
 	adding := flushtest.ViewIncrements("w:{id}")
 	adding.Table = "unindexed"
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
@@ -205,9 +206,9 @@ func TestDiagnoseReportsEachMistakeOnce(t *testing.T) {
 
 		findings := diagnoseJob(env)
 
-		require.Equal(t, summarize(findings), "warning settings, warning schema, warning data", findings)
-		assert.Contains(t, findings[0].Remedy, "merge: add")
-		assert.Contains(t, findings[1].Consequence, "scans the whole table")
+		require.Equal(t, summarize(findings), "warning schema, warning data, warning data", findings)
+		assert.Contains(t, findings[0].Consequence, "scans the whole table")
+		assert.Contains(t, findings[1].Remedy, "merge: add")
 		assert.Contains(t, findings[2].Problem, "running totals")
 	}, overwriting, adding)
 }
@@ -243,7 +244,7 @@ func TestDiagnoseWarnsOfEachColumn(t *testing.T) {
 func TestDiagnoseAcceptsUnixTimes(t *testing.T) {
 	t.Parallel()
 	consumed := flushtest.LatestViews("seen:{id}")
-	consumed.Columns = flushtest.Columns("last_seen int64")
+	consumed.Columns = flushtest.Overwritten("last_seen int64")
 	copied := flushtest.LatestViews("active:{id}")
 	copied.Take, copied.Follow = false, true
 	copied.Columns = flushtest.Columns("active_at int64")
@@ -253,7 +254,7 @@ func TestDiagnoseAcceptsUnixTimes(t *testing.T) {
 
 	findings := diagnoseJob(env)
 
-	assert.Equal(t, summarize(findings), "note settings", findings)
+	assert.Equal(t, summarize(findings), "", findings)
 }
 
 func TestDiagnoseExpectsRowsFromAnotherMapping(t *testing.T) {

@@ -18,33 +18,6 @@ import (
 
 const detectionAdvice = "add follow: true or scan"
 
-func TestCounterWithoutMergeIsLoggedWithoutLoggerOrKeys(t *testing.T) {
-	t.Parallel()
-	tests := []struct {
-		name        string
-		column      flush.Column
-		wantWarning bool
-	}{
-		{name: "no merge", column: flush.Column{Name: "views", Type: flush.Int64}, wantWarning: true},
-		{name: "add", column: flush.Column{Name: "views", Type: flush.Int64, Merge: flush.Add}},
-		{name: "overwrite", column: flush.Column{Name: "views", Type: flush.Int64, Overwrite: true}},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			mapping := flushtest.ViewKeys()
-			mapping.Columns = []flush.Column{tt.column}
-			env := flushtest.NewEnv(t, flushtest.StartRedis(t), mapping).CreatePosts()
-
-			worker := env.StartWorker("a", env.Sink, func(cfg *flush.Config) { cfg.Logger = nil })
-			env.WaitFor("the worker is active", worker.IsActive.Load)
-			worker.Stop()
-
-			assert.Equal(t, worker.Log.Contains("a consumed counter restarts at 0"), tt.wantWarning)
-			assert.Equal(t, worker.Log.Contains("job=players"), tt.wantWarning, "a healthy job logs nothing")
-		})
-	}
-}
-
 func TestMissingChangeDetectionIsReportedUntilFirstMark(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t))

@@ -3,7 +3,6 @@ package diagnose
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -14,10 +13,7 @@ import (
 
 // checkLowering reports deltas that would overwrite running totals.
 func (d *Diagnosis) checkLowering(ctx context.Context, r *route.Route) {
-	totals := slices.DeleteFunc(r.PossibleTotals(), func(t route.PossibleTotal) bool {
-		return t.ConsumesCounter && d.hasWarnedOf(r, flushstate.CodeOverwrite, t.Column) // it's the same mistake
-	})
-	for _, finding := range d.FindLowering(ctx, r, totals) {
+	for _, finding := range d.FindLowering(ctx, r, r.PossibleTotals()) {
 		// Once the rows come from this mapping, lower values are just pending decreases, as of a stock level.
 		if d.History.HasSameRows(r) {
 			finding.IsWarning = false

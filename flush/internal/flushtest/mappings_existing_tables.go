@@ -31,7 +31,7 @@ func ViewTotals(keys string, takes, adds bool) flush.Mapping {
 	m.Keys = keys
 	m.Take = takes
 	m.Follow = !takes
-	m.Columns = []flush.Column{{Name: "views", Type: flush.Int64}}
+	m.Columns = []flush.Column{{Name: "views", Type: flush.Int64, Overwrite: takes && !adds}}
 	if adds {
 		m.Columns[0].Merge = flush.Add
 	}
@@ -68,6 +68,7 @@ func CounterCases() map[string]CounterCase {
 	replaced := copied
 	added := copied
 	replaced.Take = true
+	replaced.Columns = []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Overwrite: true}}
 	added.Take = true
 	added.Columns = []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Add}}
 	custom := flush.Mapping{Keys: "n", Each: copied.Each, Take: true, Name: "counts", Values: []flush.Column{id, n},

@@ -20,6 +20,21 @@ func (m *Mapper) HasPlainValues() bool {
 	return m.Type == String || m.Type == Hash || m.Type == SortedSet
 }
 
+// ReadsPlainValue reports whether the i-th column reads a whole string, list element, hash field or score, as opposed to
+// a name, or a part of a pattern or of a JSON value.
+func (m *Mapper) ReadsPlainValue(i int) bool {
+	c := &m.columns[i]
+	switch c.origin {
+	case fromScore:
+		return true
+	case fromField:
+		return m.Kind() == Hash && !c.IsGenerated
+	case fromPayload:
+		return m.Type != Set && m.Type != SortedSet // their payload is the member
+	}
+	return false
+}
+
 // IsCounter reports whether the i-th column reads a value that KeepsKeys leaves at 0.
 func (m *Mapper) IsCounter(i int) bool {
 	c := &m.columns[i]

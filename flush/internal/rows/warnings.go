@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
@@ -28,22 +27,8 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) []flushstate.Finding {
 	} else if m.IsTaken {
 		nonKeyColumns := m.columns[m.keyWidth:m.Width()]
 		for _, c := range nonKeyColumns {
-			l.warnOfOverwrittenCounter(&c)
 			l.warnOfConsumedField(&c)
 		}
-	}
-	return l.findings
-}
-
-// CounterWarnings returns only those Warnings that are about a consumed counter without a merge rule.
-func (m *Mapper) CounterWarnings(replaced []string) []flushstate.Finding {
-	if !m.IsTaken {
-		return nil
-	}
-
-	l := linter{Mapper: m, replaced: replaced}
-	for _, c := range m.columns[m.keyWidth:m.Width()] {
-		l.warnOfOverwrittenCounter(&c)
 	}
 	return l.findings
 }
@@ -164,40 +149,6 @@ func (m *Mapper) NullableParameters() (indexes []int) {
 		}
 	}
 	return indexes
-}
-
-// warnOfOverwrittenCounter looks for a consumed delta that replaces the stored total instead of being added to it.
-func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
-	// Overwrites is set if the user has asked for the stored value to be replaced.
-	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
-	if isReplacedImplicitly && l.mayReadCounter(c) {
-		l.add(flushstate.Finding{
-			Code:      flushstate.CodeOverwrite,
-			Column:    c.Name,
-			IsWarning: value.MayBeTotal(c.Name, c.Type) && !value.IsNamedLikeLatestValue(c.Name),
-			Problem: fmt.Sprintf("each consumed value overwrites the column %s, but a consumed counter restarts at 0",
-				c.Name),
-			Remedy: "set merge: add for deltas; for a running total, use follow: true or scan instead of take, " +
-				"because refilling a consumed key from its row loses counts; " +
-				"for any other value, set merge: replace (Column.Merge or Column.Overwrite in Go)",
-		})
-	}
-}
-
-// mayReadCounter reports whether a column reads a number that the application may be incrementing.
-func (l *linter) mayReadCounter(c *resolvedColumn) bool {
-	if !c.Type.Kind.IsNumber() {
-		return false
-	}
-	switch c.origin {
-	case fromScore:
-		return true
-	case fromField:
-		return l.readsWholeHashes()
-	case fromPayload:
-		return l.Type != Set
-	}
-	return false
 }
 
 // warnOfConsumedField looks for a column whose settings assume that its hash field stays in Redis.

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
@@ -182,10 +183,14 @@ func TestDoctorDoesNotAdviseAcceptingAnUnsafeMapping(t *testing.T) {
 	execSQL(t, database, `CREATE TABLE articles (id bigint PRIMARY KEY, n bigint);
 WITH RECURSIVE ids(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM ids WHERE i < 20) INSERT INTO articles SELECT i, 1000 FROM ids`)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), "LOCKKEEPER_DATABASE=" + database}
-	file := clitest.WriteFile(t, "blog.yaml", `{job: blog, mappings: [{keys: "views:{id}", source: string, take: true,
-  table: articles, write: update, key: {id: int64}, columns: {n: int64}}]}`)
-	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "", "")
+	const job = `{job: blog, mappings: [{keys: "views:{id}", source: string, take: true,
+  table: articles, write: update, key: {id: int64}, columns: {n: {type: int64, merge: %s}}}]}`
+	former := clitest.WriteFile(t, "former.yaml", fmt.Sprintf(job, "add"))
+	file := clitest.WriteFile(t, "blog.yaml", fmt.Sprintf(job, "replace"))
+	formerWorker := startWorker(t, env, former)
 	writeSamples(t, server, "INCR views:#")
+	clitest.RunWithEnv(t, env, "flush", "drain", "-f", former).Assert(t, cli.ExitOK, "", "")
+	formerWorker.SignalAndWait(syscall.SIGTERM)
 	startWorker(t, env, file)
 	redistest.WaitFor(t, "the mapping is paused", func() bool {
 		return strings.Contains(clitest.RunWithEnv(t, env, "flush", "status", "-f", file).Stdout, "MAPPING PAUSED")

@@ -36,7 +36,7 @@ mappings:
 const carelessJob = stagingJob + `
   - {keys: "views:{id}", table: articles, source: string, take: true, write: update, key: {id: int64}, columns: {n: {type: int64, merge: add}}}
   - {keys: "plays:{id}", table: videos, source: string, take: true, write: update, key: {id: int64}, columns: {n: {type: int64, merge: add}}}
-  - {keys: "downloads:{id}", table: files, source: string, take: true, write: update, key: {id: int64}, columns: {n: int64}}
+  - {keys: "downloads:{id}", table: files, source: string, follow: true, write: update, key: {id: int64}, columns: {n: int64}}
   - {keys: "score:{id}", table: scores, follow: true, write: update, key: {id: int64}, columns: {n: int64}}
   - {keys: "player:{id}", table: players, key: {id: int64}, columns: {n: int64}}
 `

@@ -192,7 +192,13 @@ func TestCheckReportsMappingsThatWouldLoseCounts(t *testing.T) {
 		want           string // in stderr; if empty, stderr must be empty too
 	}{
 		{name: "counter without merge", settings: "source: string, take: true, " + table + "{n: int64}",
-			code: cli.ExitOK, want: "set merge: add"},
+			code: cli.ExitUsage, want: `j.yaml:2:95: column "n": a consumed number needs merge`},
+		{name: "list without oldest", settings: "source: list, take: true, " + table + "{status: text}",
+			code: cli.ExitUsage, want: "oldest: right"},
+		{name: "totals without absent", settings: "write: update, " + table + "{views: int64, likes: int64}",
+			code: cli.ExitUsage, want: "absent: keep"},
+		{name: "totals with absent: null", settings: "write: update, absent: null, " + table + "{views: int64, likes: int64}",
+			code: cli.ExitOK},
 		{name: "default as an increment",
 			settings: "source: list, take: true, " + table + "{n: {type: int64, default: 1, merge: add}}",
 			code:     cli.ExitUsage, want: `use constant: "1"`},
@@ -244,12 +250,14 @@ func TestPlanAndRunWarn(t *testing.T) {
 	server := redistest.Start(t)
 	env := []string{cli.EnvDatabase + "=sqlite:" + filepath.Join(t.TempDir(), "app.db")}
 	file := clitest.WriteFile(t, "j.yaml",
-		"job: j\nmappings: [{keys: 'k:{id}', take: true, table: t, create: true, key: {id: int64}, columns: {n: int64}}]\n")
+		"job: j\nmappings: [{keys: 'k:{id}', take: true, table: t, create: true, key: {id: int64}, "+
+			"columns: {s: {type: text, required: true}}}]\n")
+	const warning = "is missing after it is consumed"
 
 	clitest.Call(t.Context(), t, env, "flush", "plan", "-f", file, "--redis", server.URL()).
-		Assert(t, cli.ExitOK, "", "set merge: add")
+		Assert(t, cli.ExitOK, "", warning)
 	worker := clitest.Start(t, env, "flush", "run", "--migrate", "-f", file, "--redis", server.URL())
-	worker.WaitForLog("set merge: add")
+	worker.WaitForLog(warning)
 	worker.Stop()
 }
 

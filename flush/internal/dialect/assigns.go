@@ -1,0 +1,19 @@
+package dialect
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+)
+
+// AssignsColumns reports whether a mapping's statements, whose parameters are names, can set columns of an existing row.
+// The database is unknown, so it tries the syntax of each.
+func AssignsColumns(texts, names []string) bool {
+	for _, known := range servers {
+		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
+		if err == nil && slices.ContainsFunc(statements, (*usersql.Statement).AssignsColumns) {
+			return true
+		}
+	}
+	return false
+}
