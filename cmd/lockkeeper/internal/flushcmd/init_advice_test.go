@@ -287,7 +287,7 @@ func TestAdviceForParkedKeysWorks(t *testing.T) {
 	app := application{keys: "SET lone:1 a", tables: "CREATE TABLE lone (id SERIAL, v text)"}
 	const header = "job: f\nmappings:\n"
 	const mapping = `  - {keys: "%s:{id}", source: string, take: true, table: %[1]s, write: %s, ` +
-		"key: {id: int64}, columns: {v: {%s}}}\n"
+		"key: {id: int64}, columns: {v: {%s, merge: replace}}}\n"
 	before, after := header, header
 	for i, tt := range cases {
 		table := fmt.Sprint("t", i)
