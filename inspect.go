@@ -29,6 +29,11 @@ type State struct {
 	Held   bool
 	Holder Holder        // zero if the lock is free
 	Left   time.Duration // remaining TTL; negative if the lock has no TTL
+
+	// LostFence is the fencing token of a lease that Redis has lost, or 0. Its holder may still be working, so the lock
+	// stays closed until that holder releases it, or for Left. Held is false in the meantime. Pass the token to
+	// [Client.Break] to reopen the lock sooner.
+	LostFence Fence
 }
 
 // A Holder describes the holder of a lock, as stored in the lock's value.
@@ -237,7 +242,9 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 		}
 	}
 
-	return &HeldError{Name: name, Holder: holder, Left: reply.Found.Left, Err: errors.New("this is not the hold to break")}
+	held := newHeldError(name, holder, reply.Found.Left)
+	held.Err = errors.New("this is not the hold to break")
+	return held
 }
 
 // breakHold ends the hold with this fencing token in a lock's group. It reports whether there was one.
@@ -288,11 +295,19 @@ func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
 }
 
 func (c *Client) stateOf(key string, found lockproto.LockState) State {
-	s := State{Name: strings.TrimPrefix(key, c.cfg.Prefix), Held: found.IsHeld, Left: found.Left}
-	if found.IsHeld {
-		s.Holder = parseHolder(found.Value)
+	s := State{Name: strings.TrimPrefix(key, c.cfg.Prefix), Left: found.Left}
+	if !found.IsHeld {
+		return s
 	}
 
+	holder := parseHolder(found.Value)
+	if lockproto.IsPlaceholder(holder.Owner) {
+		s.LostFence = holder.Fence
+		return s
+	}
+
+	s.Held = true
+	s.Holder = holder
 	return s
 }
 
@@ -380,6 +395,11 @@ func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, e
 }
 
 func (h Holder) isSharer() bool { return h.Reader || h.Slots > 0 }
+
+// isRunningMutex reports whether a Lockkeeper process may be working under the lock, as its only holder.
+func (h Holder) isRunningMutex() bool {
+	return !h.Foreign && !h.isSharer() && !strings.HasPrefix(h.Owner, ticketClient+".")
+}
 
 // quoteIfUnsafe makes a label safe to print. Labels are untrusted, because any Redis client can write them.
 func quoteIfUnsafe(label string) string {

@@ -417,6 +417,9 @@ func (l *Lease) changeEndToLoss(hooks hookMode) error {
 	err := l.lostError(core.OwnerLost)
 	l.err = err
 	isUnconfirmed := l.isUnconfirmed
+	if h := l.hold; !h.lock.sharing.isSharer { // waiters may keep the lock closed until a release brings the fencing token
+		c.startUndoWithBarrierLocked(h.newUndoLocked(h.backgroundCtx, core.Unanswered{}))
+	}
 	c.mu.Unlock()
 	if !isUnconfirmed {
 		c.logLoss(l, err)

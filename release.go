@@ -292,6 +292,10 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		got.err = r.combinedErr
 	} else {
 		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: r.usedFence()}
+		if !isFirst && !h.lock.sharing.isSharer { // Redis may have restarted, see newUndoLocked
+			request.UsedFence = max(request.UsedFence, uint64(r.lease.Fence()))
+		}
+
 		if waitsAgain {
 			deadline = min(deadline, next.Deadline)
 			request.Next = next.describe(next.lock.ttl, next.lock.queueTerms.formerHolder)
@@ -436,7 +440,12 @@ func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *u
 	}
 
 	delete(h.lock.c.awaitingRelease, h)
-	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, h.core.Used())
+	used := h.core.Used()
+	if !h.lock.sharing.isSharer { // if Redis has lost the lock, the token shows its waiters that the holder has finished
+		used = max(used, h.core.Fence())
+	}
+
+	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, used)
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
 	u.send = func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
 		reply, err := u.sendRelease(ctx, deadline)

@@ -20,6 +20,10 @@ type Lock struct {
 	Holder  *LockHolder `json:"holder"`  // the oldest of several; null if the lock is free
 	Waiting int         `json:"waiting"` // number of waiters
 
+	// These fields are set only while the lock is closed because Redis lost it. Holder is null then.
+	LostFence     string  `json:"lost_fence,omitempty"`     // the last holder's fencing token
+	ClosedSeconds float64 `json:"closed_seconds,omitempty"` // until it reopens, unless that holder releases it sooner
+
 	// These fields are set only for semaphores and shared locks.
 	Holders     []LockHolder `json:"holders,omitempty"`      // by slot
 	MoreHolders bool         `json:"more_holders,omitempty"` // Holders is full, so there may be more
@@ -48,6 +52,11 @@ func NewLock(q *lockkeeper.Queue) Lock {
 		l.Holder = newLockHolder(q, OldestHold(q))
 	}
 
+	if q.LostFence.Valid() {
+		l.LostFence = q.LostFence.String()
+		l.ClosedSeconds = text.Seconds(q.Left)
+	}
+
 	for _, hold := range q.Holds {
 		l.Holders = append(l.Holders, *newLockHolder(q, hold))
 	}
@@ -57,6 +66,11 @@ func NewLock(q *lockkeeper.Queue) Lock {
 	}
 
 	return l
+}
+
+// DescribeClosed explains a lock that has a LostFence.
+func DescribeClosed(q *lockkeeper.Queue) string {
+	return text.QuoteName(q.Name) + " is closed for up to " + text.Duration(q.Left) + ": Redis lost the lock, and its holder may still be working"
 }
 
 func newLockHolder(q *lockkeeper.Queue, hold lockkeeper.Hold) *LockHolder {

@@ -26,6 +26,10 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 		return "", err
 	}
 
+	if q.LostFence.Valid() {
+		return reopen(ctx, locks, q, fence)
+	}
+
 	hold, found := monitor.FindHold(q, fence)
 	shown := text.QuoteName(name)
 	switch {
@@ -51,6 +55,20 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	}
 
 	return fmt.Sprintf("%s was revoked from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
+}
+
+// reopen opens a lock that is closed because Redis lost it.
+func reopen(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queue, fence lockkeeper.Fence) (string, error) {
+	if fence != q.LostFence {
+		return "", refuseBreak(q, "%s", monitor.DescribeClosed(q))
+	}
+
+	now, err := sendBreak(ctx, locks, q, fence, "the lost lease")
+	if err != nil {
+		return "", err
+	}
+
+	return fmt.Sprintf("%s was reopened; %s\nits last holder may keep working until its next renewal", text.QuoteName(q.Name), now), nil
 }
 
 // BreakAll revokes all holds of a lock. fence is the group's fencing token, which stays valid until the lock is free.
@@ -97,7 +115,7 @@ func readBreakable(ctx context.Context, locks *lockkeeper.Client, name string) (
 // RefuseUnbreakable returns a Refusal if the lock is free or foreign, and otherwise nil.
 func RefuseUnbreakable(q *lockkeeper.Queue) *Refusal {
 	switch name := text.QuoteName(q.Name); {
-	case !q.Held:
+	case !q.Held && !q.LostFence.Valid():
 		return refuseBreak(q, "%s is free: there is nothing to break", name)
 	case q.Holder.Foreign:
 		return refuseBreak(q, "%s holds %s, and lockkeeper never deletes its key", monitor.HolderLabel(q.Holder), name)

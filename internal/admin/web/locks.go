@@ -62,6 +62,8 @@ func confirmBreak(ctx context.Context, h *handler, req *actionRequest) (*confirm
 
 	name, holds := text.QuoteName(lock.Name), monitor.Holds(&lock)
 	switch {
+	case lock.LostFence.Valid():
+		return &confirmation{Title: monitor.DescribeClosed(&lock) + "."}, nil
 	case !lock.Held:
 		return &confirmation{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
 	case lock.Holder.Foreign:

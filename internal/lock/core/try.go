@@ -26,6 +26,8 @@ type Reply struct {
 	WaitersAhead   int           // Held: the number of waiters ahead of this owner
 	Server         int64         // Held: the server's time in us
 	Fence          uint64        // Held: the holder's fencing token; 0 for a foreign holder
+	Holder         string        // Held: the owner that holds the lock as a mutex in a running process, or else ""
+	IsLost         bool          // Held: Holder is the placeholder of a lock that Redis has lost
 	IsUnsubscribed bool          // Held: there is no live subscription
 	NoEffect       bool          // TransientError, Rejected, Unsent: proof that nothing was written
 	Panicked       bool          // NoAnswer: the Redis client panicked, which waiting can't fix

@@ -47,6 +47,8 @@ type QueuePosition struct {
 	heldFence  uint64
 	handoffTTL time.Duration // the shortest handoff TTL in any request
 
+	positionTTL time.Duration // the shortest Terms.PositionTTL in any request
+
 	longestTTL time.Duration // how long the server may keep a grant to this owner; it never shortens one
 	ttlLimit   time.Duration // maximum TTL to request while waiting (see replaceOwner); 0: no limit
 
@@ -75,6 +77,7 @@ type WaitQueue struct {
 	due          Instant       // while sleeping: when to send the next request
 	mustAskAgain bool          // while asking or releasing: retry as soon as the reply arrives
 	position     QueuePosition // zero if the process has no position
+	seen         seenHolder    // the last holder that the position has waited for
 	hold         *Hold         // the lock, while held or releasing
 	heapIndex    int           // in the watchdog's heap; -1 outside
 
@@ -165,6 +168,7 @@ func (wq *WaitQueue) begin(now Instant) Action {
 
 func (wq *WaitQueue) newPosition(now Instant) {
 	wq.position = QueuePosition{Owner: wq.newOwner(), validFrom: now, handoffTTL: wq.first.Options.Terms.Handoff().TTL}
+	wq.seen = seenHolder{}
 	wq.pace.failures = 0
 	wq.pace.lateAnswers = 0
 	wq.mustAskAgain = false
@@ -235,6 +239,8 @@ type Request struct {
 	// PollTTL, if not 0, is requested instead of the longer TTL in Options. It limits how long a poll whose reply is lost can
 	// block the lock, so a waiter can exit during an outage. If the poll is granted, a second request sets the full TTL.
 	PollTTL time.Duration
+
+	Seen Sighting
 }
 
 // LateDeadline returns until when a grant for a request is worth waiting for after Deadline: half of the validity must be
@@ -267,6 +273,7 @@ func (wq *WaitQueue) Request(now Instant, sender Sender) Request {
 
 	wq.position.longestTTL = max(wq.position.longestTTL, cmp.Or(pollTTL, opts.Terms.TTL))
 	wq.position.handoffTTL = min(wq.position.handoffTTL, opts.Terms.Handoff().TTL)
+	wq.position.positionTTL = min(cmp.Or(wq.position.positionTTL, opts.Terms.PositionTTL()), opts.Terms.PositionTTL())
 	timeout := opts.Terms.requestLimit()
 	if sender == SentByCaller {
 		timeout = min(timeout, FirstRequestTimeout)
@@ -274,6 +281,7 @@ func (wq *WaitQueue) Request(now Instant, sender Sender) Request {
 
 	return Request{
 		Owner: wq.position.Owner, Options: opts, Since: wq.position.Since, Sent: now, Deadline: now.Add(timeout), PollTTL: pollTTL,
+		Seen: wq.sighting(now, opts.Terms),
 	}
 }
 
@@ -333,6 +341,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 	switch r.Status {
 	case Granted:
 		wq.position.isGranted = true
+		wq.seen = seenHolder{}
 		if wq.position.longestTTL > wq.first.Options.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
 			return wq.replaceOwner(now, r.Grant)
 		}
@@ -356,6 +365,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		wq.pace.failures = 0
 		wq.pace.lateAnswers = 0
 		wq.noteStillWaiting(req, r)
+		wq.seen.note(now, req.Sent, r)
 		if wq.mustAskAgain {
 			return wq.ask()
 		}
@@ -601,5 +611,10 @@ func (wq *WaitQueue) Lost(now Instant, h *Hold) Action {
 		return Action{}
 	}
 
-	return wq.begin(now)
+	action := wq.begin(now)
+	if h.Lease.End() == OwnerLost {
+		wq.seen = seenHolderOf(now, h)
+	}
+
+	return action
 }

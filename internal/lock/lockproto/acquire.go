@@ -18,6 +18,7 @@ type Acquire struct {
 	NotAfter int64         // the server time after which the request must not run, or 0
 	Position QueuePosition // "" if the caller does not wait
 	Since    int64         // the server time at which the wait began; 0 means now
+	Seen     core.Sighting // the last holder that the caller saw while waiting, if any
 }
 
 // Encode returns the request. ReadAcquire reads its reply.
@@ -25,6 +26,14 @@ func (a Acquire) Encode(s *Scripts) Request {
 	r := Request{s.Acquire, s.pause.appendTo(a.Keys.list()), a.appendArgs(make([]string, 0, maxAcquireArgs))}
 	if a.Keys.isSharer() {
 		r.Script = s.AcquireShared
+	}
+
+	if sighting := s.encodeSighting(a.Seen); sighting != "" {
+		if a.Since == 0 {
+			r.Args = append(r.Args, "")
+		}
+
+		r.Args = append(r.Args, sighting)
 	}
 
 	return r
@@ -38,7 +47,7 @@ const (
 	notAfterArg
 	positionArg
 	sinceArg
-	maxAcquireArgs
+	maxAcquireArgs // without the sighting, which only polls have
 )
 
 func (a *Acquire) appendArgs(args []string) []string {

@@ -88,6 +88,8 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 func (c *console) explainRefusal(ctx context.Context, r *operate.Refusal, fence lockkeeper.Fence, all bool) error {
 	q := r.Lock
 	switch {
+	case q.LostFence.Valid() && q.LostFence != fence:
+		return fmt.Errorf("%w; if that holder has stopped, run %s", r, c.lockCommand("break", q.Name, "--fence", q.LostFence.String()))
 	case !q.Held:
 		if meant := c.intendedLock(ctx, q); meant != "" {
 			return fmt.Errorf("%s is free, but a lock that ls displays under that name is held: %s", text.QuoteName(q.Name), c.commandFor("break", meant))

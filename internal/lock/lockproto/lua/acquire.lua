@@ -7,6 +7,7 @@
 -- Guarantees:
 --   * Live waiters are served before newcomers, unless 1024 dead waiters are ahead of them.
 --   * Fencing tokens increase with every grant (see fence.lua).
+--   * A waiter doesn't get a lock that Redis has provably lost while its holder may still be working (see lost.lua).
 --   * Retries are idempotent: the caller keeps its lock (whose TTL is refreshed) or its queue position.
 -- Replies (position is the number of waiters ahead, and is omitted if the caller doesn't wait):
 --   fence                                    acquired; the fencing token equals now
@@ -28,7 +29,8 @@ local ttlMs        = ARGV[2]
 local label        = ARGV[3]
 local deadline     = ARGV[4] -- server time after which this request must not run, or '0' for none
 local waitOptions  = ARGV[5] -- see queue.lua; nil if the caller doesn't wait
-local waitingSince = ARGV[6] -- server time; defaults to now
+local waitingSince = ARGV[6] -- server time; nil or '' means now
+local sighting     = ARGV[7] -- see lost.lua; nil unless the caller has seen a holder while waiting
 
 -- Server times are microseconds, as decimal strings. Comparing lengths and then digits is faster than converting them.
 local time = redis.call('TIME')
@@ -44,6 +46,13 @@ if pauseKey then
   if pauseError then
     return pauseError
   end
+end
+
+if sighting and not pauseMs then -- a failover pause outlasts every lease
+  -- include: read.lua
+  -- include: fence.lua
+  -- include: lost.lua
+  closeLostLock({lock = lockKey, counter = counterKey, waiters = waitersKey}, now, string.sub(ownerPrefix, 5, -2), sighting)
 end
 
 -- Fast path: the lock is free, nobody waits, and the current time serves as the fencing token.
@@ -130,6 +139,7 @@ local position, queueLength = enqueue(keys, now, owner, label, waitOptions, wait
 if not position then
   return {'full', value, remainingMs, now, queueLength}
 end
+keepCounter(counterKey, value, now)
 local holder = queueLength == 1 and string.match(value, '^lk1:([^:]+):')
 if holder then
   notifyHolder(keys, holder, waitOptions)

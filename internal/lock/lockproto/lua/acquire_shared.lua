@@ -24,7 +24,8 @@ local ttlMs        = ARGV[2]
 local label        = ARGV[3]
 local deadline     = ARGV[4] -- server time after which this request must not run, or '0' for none
 local waitOptions  = ARGV[5] -- see queue.lua; nil if the caller doesn't wait
-local waitingSince = ARGV[6] -- server time; defaults to now
+local waitingSince = ARGV[6] -- server time; nil or '' means now
+local sighting     = ARGV[7] -- see lost.lua; nil unless the caller has seen a holder while waiting
 
 -- Server times are microseconds, as decimal strings. Comparing lengths and then digits is faster than converting them.
 local time = redis.call('TIME')
@@ -40,6 +41,13 @@ if pauseKey then
   if pauseError then
     return pauseError
   end
+end
+
+if sighting and not pauseMs then -- a failover pause outlasts every lease
+  -- include: read.lua
+  -- include: fence.lua
+  -- include: lost.lua
+  closeLostLock({lock = lockKey, counter = counterKey, waiters = waitersKey}, now, string.sub(ownerPrefix, 5, -2), sighting)
 end
 
 local owner = sub(ownerPrefix, 5, -2)
@@ -162,6 +170,9 @@ elseif queueLength == 1 then
   if exclusiveHolder then
     notifyHolder(keys, exclusiveHolder, waitOptions)
   end
+end
+if waitOptions and lock.value and lock.holderCount == 0 then
+  keepCounter(counterKey, lock.value, now)
 end
 local firstWaiter = lock.value and hasRoom and readOrEmpty('ZRANGE', queueKey, '0', '0')[1]
 if firstWaiter and not find(firstWaiter, '~%d+$') then

@@ -24,6 +24,19 @@ local function writeCounter(counterKey, fence, now)
   return digits
 end
 
+-- keepCounter keeps the counter of a held mutex from expiring, so that a waiter can take a missing counter as proof of
+-- data loss (see lost.lua). value is that of the lock key.
+local function keepCounter(counterKey, value, now)
+  local REWRITE_EVERY_MS = 10000 -- counterSlack in sighting.go depends on this
+  if redis.call('PTTL', counterKey) >= FENCE_TTL_MS - REWRITE_EVERY_MS then
+    return
+  end
+  local fence = tonumber(string.match(value, '^lk1:[^:~]+:(%d+):') or FENCE_LIMIT)
+  if fence < FENCE_LIMIT then
+    writeCounter(counterKey, math.max(readCounter(counterKey), fence), now)
+  end
+end
+
 -- fenceAheadOfClock is for the fast paths, which optimistically overwrite the counter with now. Given the reply to
 -- their SET ... GET, it returns the overwritten token if that was valid and at least now, and otherwise nil.
 local function fenceAheadOfClock(oldCounter, now)

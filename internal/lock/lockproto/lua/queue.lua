@@ -53,7 +53,7 @@ end
 local function enqueue(keys, now, owner, label, waitOptions, waitingSince)
   local QUEUE_TTL_MS, PAGE_SIZE = '60000', 128
   local timeoutMs, ttlMs, limit, subscribed, channelPrefix = string.match(waitOptions, '^(%d+):(%d+):(%d+):([01]):(.*)$')
-  if not waitingSince or tonumber(waitingSince) > tonumber(now) then
+  if not waitingSince or waitingSince == '' or tonumber(waitingSince) > tonumber(now) then
     waitingSince = now
   end
   local isNew = redis.call('ZADD', keys.queue, 'NX', waitingSince, owner) == 1

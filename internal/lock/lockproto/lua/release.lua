@@ -4,7 +4,7 @@
 -- The client can enqueue a successor (its next owner token) in the same request.
 --
 -- Guarantees:
---   * Only this owner's lock is released.
+--   * Only this owner's lock is released. If Redis has lost that lock, the release reopens it (see lost.lua).
 --   * Fencing tokens that the owner reserved but didn't use can be issued again.
 -- Replies (now is the server time in microseconds):
 --   1                                       released
@@ -51,18 +51,42 @@ end
 local time = redis.call('TIME')
 local now = time[1] .. string.sub('000000' .. time[2], -6)
 
--- An owner that doesn't hold the lock only leaves the queue.
+-- An owner that doesn't hold the lock leaves the queue. If a placeholder stands for this owner or for an earlier holder,
+-- it continues below and releases that.
+local reopens = false
 if not isHolder then
   local owner = string.sub(ownerPrefix, 5, -2)
   redis.pcall('HDEL', waitersKey, owner)
   local wasWaiting = redis.pcall('ZREM', queueKey, owner) == 1
+  local lostOwner, lostFence = string.match(type(value) == 'string' and value or '', '^lk1:lost%.([^:]+):(%d+):')
+  if lostOwner then
+    reopens = lostOwner == owner or (usedFence ~= '' and tonumber(usedFence) >= tonumber(lostFence))
+  end
+
+  -- Redis may have lost the lock without a waiter having noticed yet. Remove the proofs that would make it close the lock.
+  if usedFence ~= '' and not reopens then
+    -- include: read.lua
+    -- include: fence.lua
+    -- include: queue.lua
+    local RESERVED_TOKENS = 65536 -- as in handoff.lua
+    local counter = readCounter(counterKey)
+    if counter < tonumber(usedFence) then
+      writeCounter(counterKey, tonumber(usedFence), now)
+    end
+    if not value and counter - usedFence < RESERVED_TOKENS then -- there has been no later holder
+      pcall(removeExpiredWaiters, {queue = queueKey, waiters = waitersKey}, now, 0, 128)
+    end
+  end
+
   if wasWaiting and not successor then
     local isShared = type(value) == 'string' and string.find(value, '^lk1:[^:]*~') -- see lease.lua
     if isShared and redis.call('EXISTS', queueKey) == 1 then
       return {now, 'shared'}
     end
   end
-  return {now}
+  if not reopens then
+    return {now}
+  end
 end
 
 local pauseMs, pauseError
@@ -79,6 +103,15 @@ end
 -- include: queue.lua
 -- include: handoff.lua
 local keys = {lock = lockKey, counter = counterKey, queue = queueKey, waiters = waitersKey}
+
+if reopens then
+  local previousFence = math.max(readCounter(counterKey), tonumber(usedFence) or 0, tonumber(string.match(value, FENCE_PATTERN)))
+  if pauseMs or not handOff(keys, now, previousFence) then
+    redis.call('DEL', lockKey)
+    writeCounter(counterKey, previousFence, now)
+  end
+  return {now} -- the owner must still learn that it had lost the lock
+end
 
 -- Enqueue the successor first, so that it takes part in the handoff. An error here must not prevent the release.
 local hasSuccessor, position

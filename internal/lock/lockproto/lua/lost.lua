@@ -1,0 +1,57 @@
+-- Closing a mutex that Redis has lost. Requires read.lua and fence.lua.
+--
+-- After a restart, a failover or FLUSHDB, the lock can be free while its holder is still working. A waiter that has seen
+-- that holder then writes a placeholder, 'lk1:lost.OWNER:FENCE:SINCE:', which every client treats as a held lock. OWNER
+-- and FENCE are the holder's. The holder can't renew the placeholder, but its release removes it (see release.lua).
+--
+-- A free lock normally means that the holder has finished, so this needs proof that Redis went back to an earlier state:
+--   * The counter is missing or below the holder's token. Polls keep it from expiring (see keepCounter).
+--   * The waiter's queue entry is older than its last poll. A missing entry proves nothing, because handoffs remove the
+--     entries of unresponsive waiters.
+
+-- closeLostLock handles a poll by the owner token caller. sighting is 'FENCE:CLOSE_MS:ENTRY_EXPIRY:lk1:OWNER:':
+--   FENCE, OWNER   those of the last holder or placeholder that the caller saw
+--   CLOSE_MS       how long that holder may keep working
+--   ENTRY_EXPIRY   a lower bound for EXPIRES_AT in the caller's queue entry (see queue.lua)
+local function closeLostLock(keys, now, caller, sighting)
+  local RESERVED_TOKENS = 65536 -- as in handoff.lua
+  local seenDigits, closeMs, entryExpiry, seenOwner = string.match(sighting, '^(%d+):(%d+):(%d+):lk1:(.+):$')
+  local seenFence = tonumber(seenDigits)
+  seenOwner = string.match(seenOwner, '^lost%.(.+)$') or seenOwner
+
+  local function extendTo(ttlMs)
+    if redis.call('PTTL', keys.lock) < ttlMs then
+      redis.call('PEXPIRE', keys.lock, string.format('%.0f', ttlMs))
+    end
+  end
+
+  -- Another waiter has already closed the lock, but may have seen a shorter TTL.
+  local value = readOrEmpty('GET', keys.lock)
+  local owner, fence, since = string.match(value or '', '^lk1:([^:]+):(%d+):(%d+):')
+  if owner == 'lost.' .. seenOwner then
+    extendTo(math.max(closeMs - math.max(now - since, 0) / 1000, 1))
+    return
+  end
+
+  -- A foreign lock or a later holder stays. An earlier holder comes from a snapshot, and has finished.
+  local isEarlier = owner and tonumber(fence) < seenFence
+  if value and owner ~= seenOwner and not isEarlier then
+    return
+  end
+
+  local counter = readCounter(keys.counter)
+  local expiresAt = string.match(readOrEmpty('HGET', keys.waiters, caller) or '', '^%d+')
+  local isEntryOld = expiresAt and tonumber(expiresAt) < tonumber(entryExpiry)
+  local isPlaceholder = owner and string.sub(owner, 1, 5) == 'lost.'
+  if counter >= seenFence and not isEntryOld and not isPlaceholder then
+    return
+  end
+
+  -- The lock comes first: if the script fails in between, a restored counter would erase the proof.
+  if owner ~= seenOwner then
+    redis.call('SET', keys.lock, 'lk1:lost.' .. seenOwner .. ':' .. seenDigits .. ':' .. now .. ':', 'PX', closeMs)
+  elseif counter > 0 or isEntryOld then -- the snapshot has the holder, but not its last renewal
+    extendTo(tonumber(closeMs))
+  end
+  writeCounter(keys.counter, math.max(counter, seenFence + (RESERVED_TOKENS - 1)), now)
+end
