@@ -138,6 +138,10 @@ func plan(p params, rng *rand.Rand) (faults []fault) {
 			if p.pause > 0 {
 				f.Kind = pick(rng, ofPause)
 			}
+
+			if p.lossyKinds != nil {
+				f.Kind = pick(rng, p.lossyKinds)
+			}
 		}
 
 		f.fill(p, rng)

@@ -39,6 +39,7 @@ func (p Played) Judge() Result {
 		all = append(all, overlaps...)
 	}
 
+	all = append(all, oracle.LostLocks(sim.history.lostLocks, holds)...)
 	all = append(all, oracle.Overlaps(sim.history.turns)...)
 	all = append(all, oracle.Expiries(sim.expiringHolds(), 0)...)
 	if !r.Lossy {

@@ -16,12 +16,14 @@ type owner struct {
 
 	first     oracle.Time   // when its first request was sent; 0 if there was none
 	asked     int           // requests for the lock
+	answered  int           // of these, how many can't run any more
 	ttl       time.Duration // that it asks for
 	grant     time.Duration // the shortest TTL that a hand-off gives it
 	waits     bool          // it has asked for a place in the line
 	heldSent  oracle.Time   // when the last request was sent that was answered "held"
 	heldAt    int64         // the server's time in that answer, in µs
 	heldFence uint64        // the holder's fence in that answer
+	seen      sighting
 
 	proofs   []oracle.Proof
 	learned  oracle.Time // when its process learned of the grant; 0 if it has not

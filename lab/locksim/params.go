@@ -24,6 +24,7 @@ type params struct {
 	faults     int
 	ofRequests int    // the percentage of faults that hit one request
 	lossy      bool   // some faults break an assumption of docs/reference/guarantees.md
+	lossyKinds []kind // those faults, if not all of outOfModel
 	halves     bool   // some calls ask for half of the lock's TTL
 	drift      int    // by how many thousandths the server's clock is too fast, or too slow if negative
 	flaw       flaw   // in the use of the database

@@ -89,9 +89,9 @@ func (s *server) apply(f fault, rng *rand.Rand) {
 		s.killAll()
 	case emptied:
 		s.killAll()
-		s.memory.Flush()
+		s.loseData()
 	case flushed:
-		s.memory.Flush()
+		s.loseData()
 	case evicted:
 		if keys := s.memory.Keys(); len(keys) > 0 {
 			s.memory.Del(pick(rng, keys))

@@ -332,7 +332,7 @@ func scriptOf(keys, args []string) string {
 		return "renew"
 	case len(args) == 6 && strings.HasPrefix(args[4], "lk1:"), len(args) == 7 && args[6] == "restore":
 		return transferOf(tokenOf(args[4]), tokenOf(args[0]))
-	case len(keys) >= 4 && len(args) >= 4 && len(args) <= 6:
+	case len(keys) >= 4 && len(args) >= 4 && len(args) <= 7 && !strings.HasPrefix(args[2], "lk1:"): // a release has its successor there
 		return "acquire"
 	case len(keys) >= 4 && (len(args) == 2 || len(args) == 7 || len(args) == 8):
 		return "release"

@@ -38,7 +38,8 @@ type simulation struct {
 	ops          int // requests that run a script
 	log          []note
 	history      history
-	roomSince    map[string]oracle.Time // by lock, see sawRoom
+	roomSince    map[string]oracle.Time     // by lock, see sawRoom
+	lost         map[string]oracle.LostLock // by lock, until its next grant
 	all          []*process
 }
 
@@ -55,6 +56,7 @@ type history struct {
 	turns     []oracle.Hold  // of reentrant calls; the lock is the lease that they share
 	tickets   []*ticket
 	execs     []*exec
+	lostLocks []oracle.LostLock
 }
 
 // A Result is the result of one history.
@@ -163,6 +165,7 @@ func newSimulation(seed uint64, p params) *simulation {
 		seed: seed, params: p, zero: time.Now().Add(-time.Second), table: newTable(p.flaw),
 		owners: make(map[ownerID]*owner), ran: make(map[running][]oracle.Time), grants: make(map[string]map[string]grant), happens: make(map[kind]int),
 		pairs: make(map[[2]string]bool), paths: make(map[string]int), roomSince: make(map[string]oracle.Time),
+		lost: make(map[string]oracle.LostLock),
 	}
 	sim.plan = plan(sim.params, source(seed, 2))
 	sim.server = newServer(sim)

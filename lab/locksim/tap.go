@@ -127,6 +127,15 @@ type query struct {
 // waits reports whether the query asks for a place in the line, which a Try does not.
 func (q *query) waits() bool { return q.again != nil || q.kind == "acquire" && q.owner.waits }
 
+// asker returns the owner for which the query asks for the lock, or nil.
+func (q *query) asker() *owner {
+	if q.kind == "release" {
+		return q.again
+	}
+
+	return q.owner
+}
+
 // asks records a request.
 func (sim *simulation) asks(p *process, ctx context.Context, kind string, keys, args []string) *query {
 	sim.mu.Lock()
@@ -184,11 +193,15 @@ func (sim *simulation) answered(q *query, reply any, err error) {
 		q.p.firstReply = min(q.p.firstReply, now)
 	}
 
+	var refused *lockkeeper.ReplyError
+	if asker := q.asker(); asker != nil && (err == nil || errors.As(err, &refused)) {
+		asker.answered++
+	}
+
 	if reply == (skipped{}) {
 		return
 	}
 
-	var refused *lockkeeper.ReplyError
 	if errors.As(err, &refused) && refused.Code == "NOSCRIPT" && q.short {
 		return
 	}
@@ -259,6 +272,7 @@ func (sim *simulation) repliedTo(q *query, o *owner, reply any, err error, unsur
 		op.Kind, op.Outcome = oracle.Acquire, oracle.No
 		sim.did(q, op)
 		o.held(q.sent, digits(list[3]), fenceOf(value))
+		o.sees(value, time.Duration(digits(list[2]))*time.Millisecond)
 		sim.note(q.p.name, "is told: held", q.lock, value)
 	default:
 		until := q.sent + oracle.Time(o.ttl-marginOf(q.p.margin, o.ttl))

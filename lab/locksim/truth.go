@@ -96,6 +96,7 @@ func (sim *simulation) sawHandOffWithinBatch(lock, token string) {
 
 	if o := sim.owners[ownerID{lock, token}]; o.place != nil {
 		o.since = append(o.since, sim.now())
+		sim.sawGrantAfterLoss(o)
 	}
 }
 
@@ -128,6 +129,7 @@ func (sim *simulation) saw(keys, args []string, reply any) {
 		}
 
 		o.since = append(o.since, now)
+		sim.sawGrantAfterLoss(o)
 		if o.place != nil && o.place.Gone == oracle.Never {
 			o.place.Granted, o.place.Gone = now, now
 		}
@@ -204,7 +206,7 @@ func sinceOf(kind string, args []string, server int64) oracle.Time {
 		at = 7
 	}
 
-	if len(args) > at {
+	if len(args) > at && args[at] != "" {
 		server = min(digits(args[at]), server)
 	}
 

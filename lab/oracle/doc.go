@@ -13,8 +13,9 @@
 //	O9  Tickets            a ticket is adopted twice, or does not keep its lock
 //	O10 Execs              a Redis write runs twice, or under a stale lease
 //	O11 Expiries           a lease outlasts its expiry, or expires before it
+//	O12 LostLocks          a waiter overlaps the holder of a mutex that the server has lost
 //
-// O2, O5, O8 and O11 always apply, and the others only while Redis keeps its data. O4 covers locks that are used only
+// O2, O5, O8, O11 and O12 always apply, and the others only while Redis keeps its data. O4 covers locks that are used only
 // as mutexes. Oracles don't modify their input, allocate little, and format a message only for a violation. Times must
 // be relative to the start of the history.
 //

@@ -14,7 +14,7 @@ const Never Time = math.MaxInt64
 
 // A Violation describes an event that breaks an invariant.
 type Violation struct {
-	Oracle string // O1 to O11
+	Oracle string // O1 to O12
 	Lock   string // "" is none
 	At     Time
 	Text   string // the processes, the conflict, and its size
