@@ -398,7 +398,7 @@ func (h Holder) isSharer() bool { return h.Reader || h.Slots > 0 }
 
 // isRunningMutex reports whether a Lockkeeper process may be working under the lock, as its only holder.
 func (h Holder) isRunningMutex() bool {
-	return !h.Foreign && !h.isSharer() && !strings.HasPrefix(h.Owner, ticketClient+".")
+	return !h.Foreign && !h.isSharer() && !strings.HasPrefix(h.Owner, ticketClient+".") && !lockproto.HasExited(h.Owner)
 }
 
 // quoteIfUnsafe makes a label safe to print. Labels are untrusted, because any Redis client can write them.

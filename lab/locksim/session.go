@@ -328,6 +328,7 @@ func scriptOf(keys, args []string) string {
 	case len(keys) == 0 || !strings.HasPrefix(keys[0], prefix):
 	case strings.HasSuffix(keys[len(keys)-1], dataSuffix):
 		return "exec"
+	case len(args) == 2 && !strings.HasPrefix(args[0], "lk1:"): // trim.lua
 	case len(args) > 0 && len(args) == 2*len(renewedLocks(keys)):
 		return "renew"
 	case len(args) == 6 && strings.HasPrefix(args[4], "lk1:"), len(args) == 7 && args[6] == "restore":

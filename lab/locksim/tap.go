@@ -395,7 +395,7 @@ func (sim *simulation) renewed(q *query, reply any, err error, unsure bool, now 
 			op.Outcome, op.Return = oracle.Unknown, oracle.Never
 		case err != nil:
 			continue
-		case reply == int64(1), i < len(list) && list[i] == int64(1):
+		case reply == int64(1), i < len(list) && digits(list[i]) > 0:
 			op.Outcome = oracle.Yes
 			o.proofs = append(o.proofs, oracle.Proof{Learned: now, Until: q.sent + oracle.Time(ttl-marginOf(q.p.margin, ttl))})
 			sim.note(q.p.name, "has renewed", key, o.token)

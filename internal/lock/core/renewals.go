@@ -20,9 +20,10 @@ const (
 type Outcome uint8
 
 const (
-	Renewed Outcome = iota
-	NotOurs         // the server reported that the key is gone or has another owner
-	Unsure          // no reply, or an error: the lease may or may not have been renewed
+	Renewed  Outcome = iota
+	NotOurs          // the server reported that the key is gone or has another owner
+	Unsure           // no reply, or an error: the lease may or may not have been renewed
+	Overlong         // renewed, and the key outlasts the requested TTL by more than a second
 )
 
 // A HoldLimit ends a turn although its renewals succeed. The zero value means no limit.
@@ -45,6 +46,7 @@ type LeaseState struct {
 	until          Instant       // the end of validity: the earlier of the two
 	due            Instant       // next renewal; Never while one is in flight
 	failures       int           // consecutive renewals without a usable reply
+	trims          trims
 	end            End
 	isLimitMovable bool
 	at             int // position in the heap; -1 outside
@@ -53,6 +55,7 @@ type LeaseState struct {
 // NewLeaseState describes a hold that was granted after sent. Renewals request terms.
 func NewLeaseState(terms, granted Terms, sent Instant) LeaseState {
 	l := LeaseState{terms: terms, interval: granted.renewInterval(), maxHoldEnd: Never, at: -1}
+	l.trims.longestTTL = terms.TTL
 	l.confirmedUntil = granted.Until(sent)
 	l.until = l.confirmedUntil
 	l.due = sent.Add(l.interval)
@@ -101,8 +104,8 @@ func (l *LeaseState) Terms() Terms { return l.terms }
 // margin with which the turn began. marginOf returns the margin that a TTL needs.
 func (l *LeaseState) RenewalTerms(now Instant, margin time.Duration, marginOf func(ttl time.Duration) time.Duration) Terms {
 	left := max(l.fixedEnd().Sub(now), 0)
-	if left >= l.terms.TTL-margin {
-		return l.terms
+	if terms := l.trims.limit(l.terms, marginOf); left >= terms.TTL-margin {
+		return terms
 	}
 
 	ttl := (left + margin + time.Millisecond - 1).Truncate(time.Millisecond)
@@ -334,7 +337,7 @@ func (w *Watchdog) Renewal(l *LeaseState, asked Terms, sent, now Instant, outcom
 		return w.MarkOwnerLost(l)
 	case w.expire(l, now):
 		return l.end
-	case outcome == Renewed:
+	case outcome == Renewed, outcome == Overlong:
 		l.failures = 0
 		l.confirmedUntil = max(l.confirmedUntil, asked.Until(sent))
 		l.until = min(l.confirmedUntil, l.maxHoldEnd)
@@ -352,6 +355,7 @@ func (w *Watchdog) Renewal(l *LeaseState, asked Terms, sent, now Instant, outcom
 // Change sets the terms for future renewals. Validity does not change until one succeeds.
 func (w *Watchdog) Change(l *LeaseState, terms Terms) {
 	l.terms = terms
+	l.trims.longestTTL = max(l.trims.longestTTL, terms.TTL)
 	w.check = min(w.check, terms.Margin/2)
 }
 

@@ -63,6 +63,16 @@ func (r *Renew) SendKeyByKey(send func(Request) (any, error)) (any, error) {
 // IsAllRenewed reports whether reply is the short form, which means that every hold was renewed.
 func IsAllRenewed(reply any) bool { return script.Number(reply) == 1 }
 
+// IsRenewed reports whether one hold was renewed, given the reply to its Renew, or its element of a batch's reply.
+func IsRenewed(reply any) bool {
+	if list, _ := reply.([]any); len(list) == 1 {
+		reply = list[0]
+	}
+
+	result := script.Number(reply)
+	return result == 1 || result == 2
+}
+
 // ReadRenew reads the reply to a Renew of n holds. Only an explicit 0 is a loss.
 func ReadRenew(reply any, n int) ([]core.Outcome, error) {
 	outcomes := make([]core.Outcome, n)
@@ -85,6 +95,8 @@ func ReadRenew(reply any, n int) ([]core.Outcome, error) {
 			outcomes[i] = core.NotOurs
 		case int64(1):
 			outcomes[i] = core.Renewed
+		case int64(2):
+			outcomes[i] = core.Overlong
 		default:
 			return nil, unexpected(reply)
 		}

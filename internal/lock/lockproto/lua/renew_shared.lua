@@ -2,7 +2,8 @@
 -- flags: allow-oom
 --
 -- Guarantees: those of renew.lua. The leases of other holders aren't extended.
--- Replies: a list with 1 (renewed) or 0 (not held) for each lease. The list {1} is shortened to 1.
+-- Replies: a list with a result of renew.lua for each lease. The list {1} is shortened to 1.
+local OVERLONG_MS = 1000 -- as in renew.lua
 
 -- include: read.lua
 -- include: lease.lua
@@ -22,7 +23,8 @@ for i = 1, #ARGV / 2 do
   local lease = findLease(keys, nowMs, value, owner)
   if lease and string.sub(lease.record, 1, #recordPrefix) == recordPrefix then
     extendLease(keys, nowMs, value, lease, ttlMs)
-    results[i] = 1
+    local remainingMs = lease.expiryMs and lease.expiryMs - nowMs or redis.call('PTTL', keys.lock)
+    results[i] = remainingMs > ttlMs + OVERLONG_MS and 2 or 1
   else
     results[i] = 0
   end
