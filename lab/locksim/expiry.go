@@ -37,10 +37,15 @@ func (k *worker) expiryFor(c *call) time.Duration {
 // firstExpiry returns the expiry of a hold that has just begun. sim.mu must be held.
 //
 // It counts from the grant, which a handoff can deliver while the call still waits for the reply to its first request.
-// Seed 78006 shows this.
+// Seed 78006 shows this. An election sends such a request for each term, long after its call began.
 func (c *call) firstExpiry(h *hold) oracle.Expiry {
 	e := oracle.Expiry{From: h.From, To: h.From, After: c.expiry}
-	if granted := h.owner.learned; c.from <= granted && granted <= c.from+oracle.Time(core.FirstRequestTimeout) {
+	asked := c.from
+	if c.how == byRun && h.From == h.owner.believed {
+		asked = h.owner.first
+	}
+
+	if granted := h.owner.learned; asked <= granted && granted <= asked+oracle.Time(core.FirstRequestTimeout) {
 		e.From = granted
 	}
 
