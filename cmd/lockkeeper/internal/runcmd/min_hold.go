@@ -45,6 +45,7 @@ func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, 
 
 	err := r.writeHold(context.WithoutCancel(ctx), lease, end)
 	if isLockGone(err) {
+		_ = r.release(lease) // if Redis has lost the lock, this lets its waiters in
 		return err
 	}
 
