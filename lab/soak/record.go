@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 )
 
 // The scripts that the recorder knows, by their purpose.
@@ -183,6 +184,8 @@ func describe(keys, args []string) (sent []event) {
 		}
 
 		return sent
+	case len(args) > 0 && !strings.HasPrefix(args[0], "lk1:") && !grown: // trim.lua, which leaves the holder its whole TTL
+		return nil
 	case !grown && len(args) == 2*len(keys):
 		for i, key := range keys {
 			sent = append(sent, event{What: asked, Text: toRenew, Name: lockOf(key), Owner: ownerOf(args[2*i])})
@@ -193,7 +196,7 @@ func describe(keys, args []string) (sent []event) {
 		e.Text, e.Owner = toRelease, ownerOf(args[4])
 	case grown && len(keys) == 2 && len(args) == 2:
 		e.Text = toRaise
-	case grown && len(args) >= 4 && len(args) <= 6:
+	case grown && len(args) >= 4 && len(args) <= 7 && !strings.HasPrefix(args[2], "lk1:"): // a release has its successor there
 		e.Text = toAcquire
 	case grown && (len(args) == 2 || len(args) >= 7):
 		e.Text = toRelease
@@ -255,7 +258,7 @@ func (e *event) read(script string, reply any) {
 	list, _ := reply.([]any)
 	switch script {
 	case toRenew:
-		if reply == int64(1) {
+		if lockproto.IsRenewed(reply) {
 			e.Text = yes
 		}
 	case toRaise:
