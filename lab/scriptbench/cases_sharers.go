@@ -40,7 +40,7 @@ func sharerCases(l *limits) []benchCase {
 		{script: lockDir + "/lua/release_shared.lua", what: beside + ", which lets " + rig.Thousands(mostServed) + " more in", fill: slices.Concat(full, polling), keys: keys,
 			args: []string{first, ""}, wantPrefix: "1"},
 		{script: lockDir + "/lua/renew_shared.lua", what: rig.Thousands(core.Batch) + " leases " + beside, fill: full, keys: slices.Repeat(holdKeys, core.Batch),
-			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + reader(i) + ":", "10000"} }), wantPrefix: "[1 1"},
+			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + reader(i) + ":", "10000"} }), wantPrefix: "[2 2"},
 		{script: lockDir + "/lua/renew_shared_by_key.lua", what: beside, fill: full, keys: keys[:1],
 			args: []string{"lock", first + "0:", "10000", micros + ":" + micros, "9000000000000"}, wantPrefix: "1"},
 		{script: lockDir + "/lua/transfer.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:ticket.A~0:", "10000", label, "0", first, "0"}, wantPrefix: "[slot"},
