@@ -117,3 +117,28 @@ func TestEarlierHoldersReleaseLeavesLockClosed(t *testing.T) {
 
 	assert.Equal(t, s.value("a").Owner, "lost.ann.1")
 }
+
+// Only 0.16 needs this. For an owner that doesn't hold the lock, its release.lua just removes the queue entry.
+func TestPollReopensLockAfterReleaseOfPreviousVersion(t *testing.T) {
+	tests := []struct {
+		name   string
+		change []string
+		want   lockproto.Outcome
+	}{
+		{name: "the holder has released it", change: []string{"HDEL", waitersOfA, "ann.1"}, want: lockproto.Granted},
+		{name: "the queue entries have expired", change: []string{"DEL", waitersOfA}, want: lockproto.Held},
+	}
+
+	s := startRedis(t)
+	for _, tt := range tests {
+		s.run(tt.name, func(t *testing.T, s *realRedis) {
+			poll := s.watch(s.mustAcquire(mutex("a"), ann))
+			s.Do(t, "FLUSHDB")
+			s.acquire(poll)
+
+			s.Do(t, tt.change...)
+
+			assert.Equal(t, s.acquire(poll).Outcome, tt.want)
+		})
+	}
+}

@@ -52,7 +52,8 @@ if sighting and not pauseMs then -- a failover pause outlasts every lease
   -- include: read.lua
   -- include: fence.lua
   -- include: lost.lua
-  closeLostLock({lock = lockKey, counter = counterKey, waiters = waitersKey}, now, string.sub(ownerPrefix, 5, -2), sighting)
+  local keys = {lock = lockKey, counter = counterKey, queue = queueKey, waiters = waitersKey}
+  closeLostLock(keys, now, string.sub(ownerPrefix, 5, -2), sighting)
 end
 
 -- Fast path: the lock is free, nobody waits, and the current time serves as the fencing token.

@@ -47,7 +47,8 @@ if sighting and not pauseMs then -- a failover pause outlasts every lease
   -- include: read.lua
   -- include: fence.lua
   -- include: lost.lua
-  closeLostLock({lock = lockKey, counter = counterKey, waiters = waitersKey}, now, string.sub(ownerPrefix, 5, -2), sighting)
+  local keys = {lock = lockKey, counter = counterKey, queue = queueKey, waiters = waitersKey}
+  closeLostLock(keys, now, string.sub(ownerPrefix, 5, -2), sighting)
 end
 
 local owner = sub(ownerPrefix, 5, -2)

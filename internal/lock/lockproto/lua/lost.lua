@@ -8,6 +8,9 @@
 --   * The counter is missing or below the holder's token. Polls keep it from expiring (see keepCounter).
 --   * The waiter's queue entry is older than its last poll. A missing entry proves nothing, because handoffs remove the
 --     entries of unresponsive waiters.
+--
+-- Only 0.16 needs this: its release knows no placeholder, but deletes its owner's field in keys.waiters. Closing the lock
+-- therefore adds the fields OWNER and 'lost.OWNER'. If only the second is left, the holder has released the lock.
 
 -- closeLostLock handles a poll by the owner token caller. sighting is 'FENCE:CLOSE_MS:ENTRY_EXPIRY:lk1:OWNER:':
 --   FENCE, OWNER   those of the last holder or placeholder that the caller saw
@@ -17,7 +20,11 @@ local function closeLostLock(keys, now, caller, sighting)
   local RESERVED_TOKENS = 65536 -- as in handoff.lua
   local seenDigits, closeMs, entryExpiry, seenOwner = string.match(sighting, '^(%d+):(%d+):(%d+):lk1:(.+):$')
   local seenFence = tonumber(seenDigits)
-  seenOwner = string.match(seenOwner, '^lost%.(.+)$') or seenOwner
+  local sawPlaceholder = string.sub(seenOwner, 1, 5) == 'lost.'
+  if sawPlaceholder then
+    seenOwner = string.sub(seenOwner, 6)
+  end
+  local placeholder = 'lost.' .. seenOwner
 
   local function extendTo(ttlMs)
     if redis.call('PTTL', keys.lock) < ttlMs then
@@ -25,12 +32,19 @@ local function closeLostLock(keys, now, caller, sighting)
     end
   end
 
-  -- Another waiter has already closed the lock, but may have seen a shorter TTL.
   local value = readOrEmpty('GET', keys.lock)
   local owner, fence, since = string.match(value or '', '^lk1:([^:]+):(%d+):(%d+):')
-  if owner == 'lost.' .. seenOwner then
-    extendTo(math.max(closeMs - math.max(now - since, 0) / 1000, 1))
+  if owner == placeholder then
+    if readOrEmpty('HGET', keys.waiters, placeholder) and not readOrEmpty('HGET', keys.waiters, seenOwner) then
+      redis.call('HDEL', keys.waiters, placeholder)
+      redis.call('DEL', keys.lock)
+    else -- the waiter that closed the lock may have seen a shorter TTL
+      extendTo(math.max(closeMs - math.max(now - since, 0) / 1000, 1))
+    end
     return
+  end
+  if sawPlaceholder then
+    redis.pcall('HDEL', keys.waiters, seenOwner, placeholder)
   end
 
   -- A foreign lock or a later holder stays. An earlier holder comes from a snapshot, and has finished.
@@ -49,7 +63,10 @@ local function closeLostLock(keys, now, caller, sighting)
 
   -- The lock comes first: if the script fails in between, a restored counter would erase the proof.
   if owner ~= seenOwner then
-    redis.call('SET', keys.lock, 'lk1:lost.' .. seenOwner .. ':' .. seenDigits .. ':' .. now .. ':', 'PX', closeMs)
+    redis.call('SET', keys.lock, 'lk1:' .. placeholder .. ':' .. seenDigits .. ':' .. now .. ':', 'PX', closeMs)
+    redis.call('ZREM', keys.queue, seenOwner) -- a snapshot may list the holder as a waiter
+    redis.call('HSET', keys.waiters, seenOwner, '', placeholder, '')
+    redis.call('PEXPIRE', keys.waiters, '60000') -- as in queue.lua
   elseif counter > 0 or isEntryOld then -- the snapshot has the holder, but not its last renewal
     extendTo(tonumber(closeMs))
   end
