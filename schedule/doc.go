@@ -58,6 +58,9 @@
 // late it may start. There is no catch-up for a job that is new, was rescheduled, was paused, or was removed
 // and brought back. Config.Logger receives one line, with the reason, for each series of skipped ticks.
 //
+// After an outage, the missed ticks of different jobs start in their scheduled order, on any host. Each waits for
+// the earlier runs, for at most 5 minutes per run. Triggers, and jobs that run at least that often, never wait.
+//
 // # Changing jobs
 //
 // Schedulers with different jobs can run side by side during a rolling deploy. [Scheduler.Reload] changes
