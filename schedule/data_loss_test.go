@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestSchedulersRestoreTicksAfterDataLoss(t *testing.T) {
@@ -131,4 +132,52 @@ func TestSuccessfulRunIsNotReportedLostAfterDataLoss(t *testing.T) {
 		a.stop()
 		b.stop()
 	})
+}
+
+func TestFailureOfOneOffJobSurvivesDataLoss(t *testing.T) {
+	t.Parallel()
+	failOnce := func(s *scenario) {
+		breakFirst(s)
+		breakSecond(s)
+	}
+	succeedOnOtherHost := func(s *scenario) {
+		repairAll(s)
+		partitionFirst(s)
+		triggerJob(s)
+	}
+
+	// The job is due at 60s, and runs on the first host.
+	for name, tt := range map[string]struct {
+		steps steps
+		want  Outcome // of the last run; "" if Redis has none
+	}{
+		"the loss kills the run":  {steps: steps{61: flushRedis}, want: Lost},
+		"loss after a failure":    {steps: steps{1: failOnce, 70: flushRedis}, want: Failed},
+		"two losses":              {steps: steps{1: failOnce, 70: flushRedis, 130: flushRedis}, want: Failed},
+		"snapshot before the run": {steps: steps{1: failOnce, 50: saveSnapshot, 70: loadSnapshot}, want: Failed},
+		"failed trigger":          {steps: steps{1: failOnce, 70: triggerJob, 100: flushRedis}, want: Failed},
+		"success":                 {steps: steps{90: flushRedis}},
+		"later success":           {steps: steps{1: failOnce, 65: succeedOnOtherHost, 110: reconnect, 160: flushRedis}},
+	} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+			s := newScenario(t, server, Job{Leader: isLeader, CatchUp: CatchUpNone})
+			s.job.When = At(clockStart.Add(time.Minute))
+			s.runTime.Store(int64(25 * time.Second))
+			defer s.close()
+			restart(noEdit)(s)
+
+			s.play(tt.steps)
+			sleepUntil(4 * time.Minute)
+
+			last := jobStatus(t, s.operator()).LastRun()
+			if tt.want == "" {
+				assert.True(t, last == nil, last)
+				return
+			}
+			require.True(t, last != nil, "the failure must be restored")
+			assert.Equal(t, last.Outcome, tt.want)
+			assert.True(t, last.Ended.Before(clockStart.Add(90*time.Second)), "the run must keep its end time", last.Ended)
+			assert.Len(t, history(t, s.operator(), "report"), 1)
+		})
+	}
 }

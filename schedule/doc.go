@@ -80,8 +80,8 @@
 //
 // Each job has two small keys in the same hash slot as its lock: a hash and a list of recent runs. They
 // expire 90 days after the last scheduler stops. If Redis loses them, the running schedulers restore the
-// pause state and the record of which ticks have run. A schedule also has hashes for its schedulers, their
-// job names and run output.
+// pause state, the record of which ticks have run, and the last run if it failed. A schedule also has hashes
+// for its schedulers, their job names and run output.
 //
 // See docs/internals/protocol.md for the keys, and docs/operations/redis-acl.md for the required
 // ACL permissions.

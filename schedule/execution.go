@@ -43,6 +43,7 @@ type execution struct {
 
 	// The current attempt, set by claim.
 	claimed   jobstore.Attempt
+	claimedAt time.Time
 	runID     string         // see Run.ID
 	zonedTick cron.ZonedTick // zero unless the job has a time zone
 
@@ -85,6 +86,8 @@ func (e *execution) claim(ctx context.Context) (isClaimed bool, err error) {
 		e.memory.learnDone(e.plan.RunName, e.zonedTick)
 	}
 
+	e.memory.learnClaim()
+	e.claimedAt = time.Now()
 	e.runID = id
 	e.absence = ""
 	return true, nil
@@ -154,6 +157,10 @@ func (e *execution) finish(leaseCtx context.Context, outcome Outcome, jobErr err
 		IsRetried:  retry == willRetry,
 		RetryPause: e.RetryPause,
 	}
+	if retry == noRetry && end.IsDone && outcome != OK {
+		end.Failure = &jobstore.Failure{Who: e.cfg.Label, Took: time.Since(e.claimedAt)}
+	}
+
 	if retry == noRetry {
 		e.memory.learnEnd(end)
 	}

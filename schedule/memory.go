@@ -17,7 +17,7 @@ type memory struct {
 	reported    jobstore.Attempt // the last attempt that was reported as lost
 	lastClaimed jobstore.Millis  // the highest State.LastClaimed seen
 	lastMissed  jobstore.Millis  // the highest State.LastMissed seen or recorded
-	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run
+	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run; a later attempt clears its Failure
 
 	// completed has the final outcomes seen in Redis, from the latest tick on. A triggered run doesn't advance the
 	// job's ticks, so nothing else shows that a snapshot predates it.
@@ -55,6 +55,11 @@ func (m *memory) learn(st jobstore.State) {
 	last, isUnfinished := st.Unfinished()
 	if !isUnfinished {
 		last = st.Ended
+	}
+
+	isOwnEndSuperseded := last.Fence > m.ownEnd.Fence || st.Started > m.ownEnd.Started()
+	if isOwnEndSuperseded {
+		m.ownEnd.Failure = nil
 	}
 
 	isTrigger := last.Kind == jobstore.Trigger
@@ -152,6 +157,14 @@ func (m *memory) learnDone(run jobstore.RunName, zonedTick cron.ZonedTick) {
 	m.known.ClaimedTrigger = run.Number
 }
 
+// learnClaim records that this scheduler has started an attempt.
+func (m *memory) learnClaim() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	m.ownEnd.Failure = nil
+}
+
 // learnEnd records the outcome of a run on this scheduler.
 func (m *memory) learnEnd(end jobstore.Finish) {
 	if end.IsDone {
@@ -198,10 +211,11 @@ func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing b
 		return end, true
 	}
 
-	// Redis may also have lost every trace of a tick that this scheduler left for the next leader.
+	// Redis may also have lost every trace of a tick that this scheduler left for the next leader, or of a failed run.
 	isIdle := st.IsKnown() && st.Running == nil
 	lacksOwnOpenTick := !m.ownEnd.IsDone && m.ownEnd.TickMillis() > st.LatestTick()
-	return m.ownEnd, isIdle && lacksOwnOpenTick
+	lacksOwnFailure := m.ownEnd.Failure != nil && st.Ended != m.ownEnd.Attempt
+	return m.ownEnd, isIdle && (lacksOwnOpenTick || lacksOwnFailure)
 }
 
 // outcomeOf returns the final outcome of an attempt's run, or "" if it is unknown. The caller must hold m.mu.

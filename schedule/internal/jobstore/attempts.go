@@ -65,7 +65,17 @@ type Finish struct {
 	ZonedTick      cron.ZonedTick
 	IsRetried      bool // the scheduler will retry after RetryPause
 	RetryPause     time.Duration
+	Failure        *Failure // set if the run has ended without success
 }
+
+// A Failure has what Finish needs to record an attempt whose claim Redis has lost.
+type Failure struct {
+	Who  string // the scheduler's label
+	Took time.Duration
+}
+
+// Started returns when the attempt started, on the Redis clock.
+func (f *Finish) Started() Millis { return MillisOf(time.UnixMicro(number(f.ID))) }
 
 // A Receipt is the result of Store.Finish.
 type Receipt int64
@@ -79,7 +89,7 @@ const (
 
 // Finish records the end of an attempt, unless a later one has started. It is idempotent.
 func (s *Store) Finish(ctx context.Context, job string, f Finish) (Receipt, error) {
-	var pause, output string
+	var pause, output, failure string
 	if f.IsRetried {
 		pause = millis(f.RetryPause)
 	}
@@ -88,9 +98,14 @@ func (s *Store) Finish(ctx context.Context, job string, f Finish) (Receipt, erro
 		output = f.ID + " " + f.Absence
 	}
 
+	if f.Failure != nil {
+		endedUs := number(f.ID) + f.Failure.Took.Microseconds()
+		failure = f.ID + " " + digits(endedUs) + " " + f.Failure.Who
+	}
+
 	k := s.Keys(job)
 	reply, err := s.finishes.run(ctx, []string{k.State, k.Runs}, f.Fence.String(), string(f.Kind), digits(f.Number), f.Outcome, f.Error,
-		flag(f.IsDone), strconv.Itoa(s.history), millis(stateTTL), f.ZonedTick.String(), pause, output)
+		flag(f.IsDone), strconv.Itoa(s.history), millis(stateTTL), f.ZonedTick.String(), pause, output, failure)
 	return Receipt(number(reply)), err
 }
 

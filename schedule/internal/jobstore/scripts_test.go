@@ -36,6 +36,7 @@ var defaultArgs = map[string][]scriptArg{
 	"finish": {
 		{"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"outcome", "ok"}, {"errorText", ""}, {"isDone", "1"},
 		{"historyLimit", "2"}, {"keyTtlMs", "100000"}, {"zonedTick", ""}, {"retryDelayMs", ""},
+		{"outputNote", ""}, {"failure", ""},
 	},
 	"control": {
 		{"action", "resume"}, {"details", "{}"}, {"channel", "channel"}, {"job", "job"}, {"keyTtlMs", "100000"},
@@ -76,6 +77,8 @@ const (
 	tickFailed     = "cut=7 tick 20 ,ended=7 tick 20 ,outcome=7 tick 20 failed"
 	tickEnded      = ">7 tick 20 5 US ok me"
 )
+
+var lostFailure = argv{"outcome": "failed", "failure": "5000 6000 me"}
 
 var scriptCases = map[string][]scriptCase{
 	"join": {
@@ -188,6 +191,15 @@ var scriptCases = map[string][]scriptCase{
 			wantReply: "1", want: "ended=7 tick 20 ,last=20"},
 		{name: "interrupted run that Redis has lost", args: argv{"isDone": "0"},
 			wantReply: "0", want: "cut=7 tick 20 ,ended=7 tick 20 "},
+		{name: "failure that Redis has lost", before: "ended=7 tick 10 ,last=20,started=5", args: lostFailure,
+			wantReply: "1", want: "ended=7 tick 20 ,last=20,outcome=7 tick 20 failed,started=5,>7 tick 20 5000 6000 failed me"},
+		{name: "failure that is already recorded", before: "ended=7 tick 20 ,last=20", args: lostFailure,
+			wantReply: "1", want: unchanged},
+		{name: "lost failure before the job is restored", args: lostFailure, wantReply: "0", want: noData},
+		{name: "lost failure before a later result", before: "ended=8 trigger 30 ,last=20", args: lostFailure,
+			wantReply: "0", want: unchanged},
+		{name: "lost failure before a later start", before: "last=30,started=6", args: lostFailure,
+			wantReply: "0", want: unchanged},
 	},
 	"reportloss": {
 		{name: "unfinished run", before: "run=7 tick 20 5 it",

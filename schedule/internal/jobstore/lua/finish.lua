@@ -5,6 +5,7 @@
 --   * Only the most recently claimed attempt is added to the history, and only once.
 --   * The request is idempotent. Resending it with other arguments can cancel the retry or mark the tick as done.
 --   * A stop request appears in the history and prevents a retry, even if the scheduler never saw it.
+--   * A failure is recorded even if Redis has lost its claim, unless Redis knows of a later attempt.
 -- Replies (Receipt in attempts.go):
 local SUPERSEDED    = 0 -- another attempt has started since, or Redis has lost the claim
 local RECORDED      = 1
@@ -24,6 +25,7 @@ local keyTtlMs     = ARGV[8]
 local zonedTick    = ARGV[9]        -- 'LAST_MS TICK_MS LOCAL_TIME' if the job has a time zone, or ''
 local retryDelayMs = ARGV[10]       -- '' if the scheduler won't retry
 local outputNote   = ARGV[11] or '' -- 'STARTED_US REASON': why Redis may have no output, or ''
+local failure      = ARGV[12] or '' -- 'STARTED_US ENDED_US SCHEDULER' if the run has ended without success, or ''
 -- include: numbers.lua
 -- include: state.lua
 
@@ -40,7 +42,20 @@ local running = redis.call('HGET', stateKey, 'run') or '' -- 'FENCE KIND NUMBER 
 local wasReportedLost = hasPrefix(redis.call('HGET', stateKey, 'reported') or '', attempt)
 local isPendingTick = kind == 'tick' and readDoneUntilMs(stateKey) < tonumber(number)
 
--- 1. An attempt that isn't in progress gets no history entry.
+-- 1. After data loss, a scheduler restores the tick as done, which would look like a success. Restore the claim too.
+local endedUs
+if failure ~= '' and running == '' and not isPendingTick then
+  local startedUs, failedUs, failedOn = string.match(failure, '^(%d+) (%d+) (.*)$')
+  local last, started, ended = unpack(redis.call('HMGET', stateKey, 'last', 'started', 'ended'))
+  local endedFence = tonumber(string.match(ended or '', '^%d+') or '0') -- a leader uses one token for many runs
+  local hasLaterAttempt = endedFence > tonumber(fence) or (tonumber(started or '') or 0) * 1000 > tonumber(startedUs)
+  if last and ended ~= attempt and not hasLaterAttempt then
+    running = attempt .. startedUs .. ' ' .. failedOn
+    endedUs = failedUs
+  end
+end
+
+-- 2. An attempt that isn't in progress gets no history entry.
 if not hasPrefix(running, attempt) then
   local lastEnded = redis.call('HGET', stateKey, 'ended') or '' -- 'FENCE KIND NUMBER '
   if lastEnded == attempt then -- the request was resent
@@ -67,10 +82,10 @@ if not hasPrefix(running, attempt) then
   return wasReportedLost and REPORTED_LOST or SUPERSEDED
 end
 
--- 2. Add the history entry: 'FENCE KIND NUMBER STARTED_US ENDED_US OUTCOME SCHEDULER[\nERROR]'.
+-- 3. Add the history entry: 'FENCE KIND NUMBER STARTED_US ENDED_US OUTCOME SCHEDULER[\nERROR]'.
 local nowUs, nowMs = serverTime()
 local attemptAndStart, scheduler = string.match(running, '^(%d+ %a+ %d+ %d+) (.*)$')
-local entry = attemptAndStart .. ' ' .. nowUs .. ' ' .. outcome .. ' ' .. scheduler
+local entry = attemptAndStart .. ' ' .. (endedUs or nowUs) .. ' ' .. outcome .. ' ' .. scheduler
 local stopRequest = redis.call('HGET', stateKey, 'stop') or '' -- 'KIND NUMBER US JSON\nNOTE'
 local stoppedRun, stopNote = string.match(stopRequest, '^(%a+ %d+) [^\n]*\n(.*)$')
 local wasStopped = stoppedRun == runName
@@ -84,7 +99,7 @@ redis.call('LPUSH', historyKey, entry)
 redis.call('LTRIM', historyKey, 0, historyLimit - 1)
 redis.call('PEXPIRE', historyKey, keyTtlMs)
 
--- 3. Make this the last finished attempt.
+-- 4. Make this the last finished attempt.
 if isDone and isPendingTick then
   markTickDone()
 end
