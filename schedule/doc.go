@@ -72,6 +72,9 @@
 // seconds ahead of Redis waits, so that it can't claim future ticks. See [Cron] for local times and daylight
 // saving time.
 //
+// If the clocks jump ahead and are then corrected, the ticks that the jump skipped run at their time. A tick that
+// has already run is never repeated.
+//
 // Hosts with different versions of the time zone database may disagree on when a tick is due. A Cron tick is
 // identified by its local time, so it still runs once, at the earliest instant that any host computes.
 // JobStatus.Instants reports such disagreements in advance.

@@ -44,8 +44,9 @@ type execution struct {
 	// The current attempt, set by claim.
 	claimed   jobstore.Attempt
 	claimedAt time.Time
-	runID     string         // see Run.ID
-	zonedTick cron.ZonedTick // zero unless the job has a time zone
+	runID     string          // see Run.ID
+	zonedTick cron.ZonedTick  // zero unless the job has a time zone
+	previous  jobstore.Millis // see jobstore.Claim
 
 	// The attempt's output, set once Job.Run has returned.
 	output  *outputBuffer
@@ -76,6 +77,7 @@ func (e *execution) claim(ctx context.Context) (isClaimed bool, err error) {
 		e.zonedTick = c.ZonedTickAt(e.plan.Number, cron.ZonedTick{})
 	}
 
+	e.previous = e.previousTick(e.plan, e.memory.recall())
 	id, err := e.sendClaim(ctx)
 	if id == "" {
 		return false, err
@@ -86,7 +88,7 @@ func (e *execution) claim(ctx context.Context) (isClaimed bool, err error) {
 		e.memory.learnDone(e.plan.RunName, e.zonedTick)
 	}
 
-	e.memory.learnClaim()
+	e.memory.learnClaim(e.plan.RunName)
 	e.claimedAt = time.Now()
 	e.runID = id
 	e.absence = ""
@@ -102,6 +104,7 @@ func (e *execution) sendClaim(ctx context.Context) (id string, err error) {
 		Who:       e.cfg.Label,
 		Leader:    e.Leader,
 		ZonedTick: e.zonedTick,
+		Previous:  e.previous,
 		RetryOf:   e.retryOf,
 		MinHold:   e.MinHold,
 		MaxEarly:  maxEarly,
@@ -153,6 +156,7 @@ func (e *execution) finish(leaseCtx context.Context, outcome Outcome, jobErr err
 		Error:      truncateError(jobErr),
 		Absence:    string(e.absence),
 		ZonedTick:  e.zonedTick,
+		Previous:   e.previous,
 		IsDone:     !e.isOpen,
 		IsRetried:  retry == willRetry,
 		RetryPause: e.RetryPause,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
@@ -17,6 +18,7 @@ type memory struct {
 	reported    jobstore.Attempt // the last attempt that was reported as lost
 	lastClaimed jobstore.Millis  // the highest State.LastClaimed seen
 	lastMissed  jobstore.Millis  // the highest State.LastMissed seen or recorded
+	gapOpened   time.Time        // see jobstore.State
 	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run; a later attempt clears its Failure
 
 	// completed has the final outcomes seen in Redis, from the latest tick on. A triggered run doesn't advance the
@@ -48,6 +50,10 @@ func (m *memory) learn(st jobstore.State) {
 	m.known.Running = runWorthRestoring(st)
 	m.known.CanceledTrigger = max(m.known.CanceledTrigger, st.CanceledTrigger)
 	m.reported = cmp.Or(st.Reported, m.reported)
+	if st.Gap.IsNewer(m.known.Gap) {
+		m.known.Gap = st.Gap
+	}
+
 	if st.PauseChange.IsAfter(m.known.PauseChange) {
 		m.known.PauseChange = st.PauseChange
 	}
@@ -158,11 +164,31 @@ func (m *memory) learnDone(run jobstore.RunName, zonedTick cron.ZonedTick) {
 }
 
 // learnClaim records that this scheduler has started an attempt.
-func (m *memory) learnClaim() {
+func (m *memory) learnClaim(run jobstore.RunName) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	m.ownEnd.Failure = nil
+	if tick := run.TickMillis(); m.known.Gap.Contains(tick) {
+		m.known.Gap.After = tick
+	}
+}
+
+// learnGapOpened records whether a clock has gone back into the job's gap, and returns since when, or zero.
+func (m *memory) learnGapOpened(st jobstore.State, now time.Time) time.Time {
+	now = now.Round(0) // compare wall clock times
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	switch {
+	case !isGapOpen(st, now):
+		m.gapOpened = time.Time{}
+	case m.gapOpened.IsZero() || now.Before(m.gapOpened):
+		m.gapOpened = now
+	}
+
+	return m.gapOpened
 }
 
 // learnEnd records the outcome of a run on this scheduler.

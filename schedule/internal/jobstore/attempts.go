@@ -18,6 +18,7 @@ type Claim struct {
 	Who       string // the scheduler's label
 	Leader    bool   // the tick is done when it finishes, rather than when it is claimed
 	ZonedTick cron.ZonedTick
+	Previous  Millis           // the tick before this one; may be 0 if that is done
 	RetryOf   lockkeeper.Fence // the fencing token of the failed attempt, or 0 for a first attempt
 
 	MinHold  time.Duration
@@ -38,7 +39,7 @@ func (s *Store) Claim(ctx context.Context, job string, c Claim) (id string, err 
 		c.Owner, c.Fence.String(), string(c.Kind), digits(c.Number), kind,
 		millis(c.MinHold), millis(c.MaxEarly), c.Who,
 		strconv.Itoa(s.history), millis(stateTTL), strconv.Itoa(c.MaxLost),
-		c.ZonedTick.String(), fenceOrNone(c.RetryOf))
+		c.ZonedTick.String(), fenceOrNone(c.RetryOf), c.Previous.arg())
 	if err != nil {
 		return "", err
 	}
@@ -63,7 +64,8 @@ type Finish struct {
 	Absence        string // the reason to show if its output is missing; "" if it never started
 	IsDone         bool   // the tick counts as done
 	ZonedTick      cron.ZonedTick
-	IsRetried      bool // the scheduler will retry after RetryPause
+	Previous       Millis // see Claim
+	IsRetried      bool   // the scheduler will retry after RetryPause
 	RetryPause     time.Duration
 	Failure        *Failure // set if the run has ended without success
 }
@@ -105,7 +107,7 @@ func (s *Store) Finish(ctx context.Context, job string, f Finish) (Receipt, erro
 
 	k := s.Keys(job)
 	reply, err := s.finishes.run(ctx, []string{k.State, k.Runs}, f.Fence.String(), string(f.Kind), digits(f.Number), f.Outcome, f.Error,
-		flag(f.IsDone), strconv.Itoa(s.history), millis(stateTTL), f.ZonedTick.String(), pause, output, failure)
+		flag(f.IsDone), strconv.Itoa(s.history), millis(stateTTL), f.ZonedTick.String(), pause, output, failure, f.Previous.arg())
 	return Receipt(number(reply)), err
 }
 

@@ -24,19 +24,19 @@ var defaultArgs = map[string][]scriptArg{
 		{"when", "hourly"}, {"isFirstJoin", "0"}, {"keyTtlMs", "100000"}, {"knownLast", "0"},
 		{"recoveryWindowMs", "100000"}, {"missingZonedTick", ""}, {"knownZonedTick", ""}, {"knownStartedMs", "0"},
 		{"knownSwitched", ""}, {"knownPause", ""}, {"claimedTrigger", "0"}, {"knownRun", ""}, {"aliveAttemptId", ""},
-		{"aliveForMs", "0"}, {"canceledTrigger", "0"}, {"skipsHistory", "0"},
+		{"aliveForMs", "0"}, {"canceledTrigger", "0"}, {"skipsHistory", "0"}, {"knownGap", ""},
 	},
 	"joblists":   {{"jobsHash", "x"}, {"jobNames", "a b"}, {"maxAgeMs", "100000"}, {"keyTtlMs", "100000"}},
 	"reportloss": {{"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"schedulerId", "x"}, {"keyTtlMs", "100000"}},
 	"claim": {
 		{"owner", "a.1"}, {"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"mode", "guarded"},
 		{"minIntervalMs", "0"}, {"maxEarlyMs", "10000"}, {"scheduler", "me"}, {"historyLimit", "2"},
-		{"keyTtlMs", "100000"}, {"maxLostRuns", "3"}, {"zonedTick", ""}, {"failedFence", ""},
+		{"keyTtlMs", "100000"}, {"maxLostRuns", "3"}, {"zonedTick", ""}, {"failedFence", ""}, {"previousTick", "0"},
 	},
 	"finish": {
 		{"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"outcome", "ok"}, {"errorText", ""}, {"isDone", "1"},
 		{"historyLimit", "2"}, {"keyTtlMs", "100000"}, {"zonedTick", ""}, {"retryDelayMs", ""},
-		{"outputNote", ""}, {"failure", ""},
+		{"outputNote", ""}, {"failure", ""}, {"previousTick", "0"},
 	},
 	"control": {
 		{"action", "resume"}, {"details", "{}"}, {"channel", "channel"}, {"job", "job"}, {"keyTtlMs", "100000"},
@@ -78,7 +78,12 @@ const (
 	tickEnded      = ">7 tick 20 5 US ok me"
 )
 
-var lostFailure = argv{"outcome": "failed", "failure": "5000 6000 me"}
+const laterTickRunning = "run=7 tick 90000 US me,started=MS,stoppable=7"
+
+var (
+	afterSkippedTicks = argv{"number": "90000", "previousTick": "60000"}
+	lostFailure       = argv{"outcome": "failed", "failure": "5000 6000 me"}
+)
 
 var scriptCases = map[string][]scriptCase{
 	"join": {
@@ -113,6 +118,17 @@ var scriptCases = map[string][]scriptCase{
 			want: "last=21,local=21 20 3,started=20"},
 		{name: "zoned tick that was rewound", before: "last=20",
 			args: argv{"knownLast": "25", "knownZonedTick": "25 20 3"}, want: unchanged},
+		{name: "lost gap", args: argv{"knownLast": "90", "knownGap": "10 90"}, want: "back=MS,gap=10 90,last=90,when=hourly"},
+		{name: "snapshot lacks ticks in the gap", before: "gap=10 90,last=90,run=6 tick 10 5 it,started=10",
+			args: argv{"knownLast": "90", "knownGap": "30 90", "knownStartedMs": "30"}, want: "gap=30 90,last=90,started=30"},
+		{name: "scheduler lacks ticks in the gap", before: "gap=30 90,last=90",
+			args: argv{"knownLast": "90", "knownGap": "10 90"}, want: unchanged},
+		{name: "scheduler has an earlier gap", before: "gap=30 90,last=90",
+			args: argv{"knownLast": "20", "knownGap": "10 20"}, want: unchanged},
+		{name: "tick has run in a gap that Redis had lost", before: "last=40",
+			args: argv{"knownLast": "90", "knownGap": "10 90"}, want: "gap=40 90,last=90"},
+		{name: "gap covers a tick that Redis had lost", before: "gap=10 90,last=90",
+			args: argv{"knownLast": "40"}, want: "gap=40 90,last=90"},
 		{name: "trigger that has run", before: "last=10,trigger=20 {}", args: argv{"claimedTrigger": "20"},
 			want: "last=10"},
 		{name: "another trigger", before: "last=10,trigger=19 {}", args: argv{"claimedTrigger": "20"}, want: unchanged},
@@ -141,6 +157,27 @@ var scriptCases = map[string][]scriptCase{
 		{name: "foreign holder", before: "lock=plain", wantReply: "[lost]", want: noData},
 		{name: "duplicate request", before: "last=20,run=7 tick 20 5 me", wantReply: "[run 5]", want: unchanged},
 		{name: "tick that is done", before: "last=20", wantReply: "[done]", want: unchanged},
+		{name: "tick after skipped ones", before: "last=10", args: afterSkippedTicks,
+			wantReply: "[run US]", want: "gap=10 90000,last=90000," + laterTickRunning},
+		{name: "tick long after the previous one", before: "last=60000", args: afterSkippedTicks,
+			wantReply: "[run US]", want: "last=90000," + laterTickRunning},
+		{name: "short gap after a long one", before: "gap=10 900000,last=900000",
+			args: argv{"number": "960000", "previousTick": "930000"}, wantReply: "[run US]",
+			want: "gap=10 900000,last=960000,run=7 tick 960000 US me,started=MS,stoppable=7"},
+		{name: "tick in the gap", before: "gap=10 MS+2h,last=MS+2h",
+			wantReply: "[run US]", want: "gap=20 MS+2h,last=MS+2h," + tickRunning},
+		{name: "tick in a past gap", before: "gap=10 90,last=90", wantReply: "[done]", want: unchanged},
+		{name: "tick at the end of the gap", before: "gap=10 MS+2h,last=MS+2h", args: argv{"number": "MS+2h"},
+			wantReply: "[done]", want: unchanged},
+		{name: "tick in the gap has started", before: "gap=20 MS+2h,last=MS+2h,run=6 tick 20 5 it",
+			wantReply: "[done]", want: unchanged},
+		{name: "leader's tick in the gap has finished", before: "ended=6 tick 20 ,gap=20 MS+2h,last=MS+2h",
+			args: argv{"mode": "leader"}, wantReply: "[done]", want: unchanged},
+		{name: "leader's tick in the gap is abandoned",
+			before: "cut=5 tick 20 ,gap=20 MS+2h,last=MS+2h,lost=2,run=6 tick 20 5 it", args: argv{"mode": "leader"},
+			wantReply: "[done]", want: "gap=20 MS+2h,last=MS+2h,>6 tick 20 5 US lost it"},
+		{name: "tick in the gap was paused", before: "gap=10 MS+2h,last=MS+2h,since=25", wantReply: "[done]", want: unchanged},
+		{name: "tick in the gap was missed", before: "gap=10 MS+2h,last=MS+2h,missed=20", wantReply: "[done]", want: unchanged},
 		{name: "paused job", before: "pause={}", wantReply: "[paused]", want: unchanged},
 		{name: "trigger while paused", before: "pause={},trigger=20 {}", args: argv{"kind": "trigger"},
 			wantReply: "[run US]", want: "pause={}," + triggerRunning},

@@ -15,6 +15,10 @@ type State struct {
 	ZonedTick   cron.ZonedTick // the last done tick, if the job has a time zone; see IsZonedTickCurrent
 	LastClaimed Millis         // the latest tick that a scheduler has claimed
 	LastMissed  Millis         // the latest tick that was skipped because it missed its catch-up deadline
+	Gap         Gap            // excludes the ticks up to Since and LastMissed
+
+	// GapOpened is not stored. The reader sets it to when it first saw that a clock had gone back into Gap.
+	GapOpened time.Time
 
 	// These times are on the Redis clock.
 	Now      time.Time // when the state was read, to the microsecond
@@ -172,6 +176,10 @@ func parseState(now, fields any) State {
 	}
 	if outcome, ok := strings.CutPrefix(m["outcome"], m["ended"]); ok {
 		st.Outcome = outcome
+	}
+
+	if gap := parseGap(m["gap"]); gap != (Gap{}) {
+		st.Gap = Gap{After: max(gap.After, st.Since, st.LastMissed), Before: gap.Before}
 	}
 
 	st.stopped, st.stop = parseStop(m["stop"])

@@ -3,6 +3,7 @@
 --
 -- Guarantees:
 --   * A tick (scheduled time) that is done never starts again, except to retry the last finished attempt.
+--   * A tick that a fast clock has skipped may start once that clock is corrected (gap.lua).
 --   * A guarded job's tick is done once it is claimed. A leader job's tick is done when it finishes (finish.lua).
 --   * A run that an operator has stopped never starts again.
 --   * An attempt that never finished is recorded as lost by the next claim.
@@ -29,18 +30,12 @@ local keyTtlMs      = ARGV[10]
 local maxLostRuns   = ARGV[11] -- a leader job gives up on a tick after this many consecutive lost runs
 local zonedTick     = ARGV[12] -- 'LAST_MS TICK_MS LOCAL_TIME' if the job has a time zone, or ''
 local failedFence   = ARGV[13] -- the fencing token of the attempt to retry, or ''
+local previousTick  = ARGV[14] or '0' -- the tick before this one in ms; may be '0' if that is done
 -- include: numbers.lua
 -- include: state.lua
+-- include: gap.lua
 
 local isTick = kind == 'tick'
-
--- markTickDone advances 'last' to the tick, or to a zoned tick's LAST_MS (see state.lua).
-local function markTickDone()
-  if zonedTick ~= '' then
-    redis.call('HSET', stateKey, 'local', zonedTick)
-  end
-  redis.call('HSET', stateKey, 'last', string.match(zonedTick, '^%d+') or number)
-end
 
 -- 1. The caller must hold the lock.
 local holder = string.match(redis.call('GET', lockKey) or '', '^lk1:([^:]+):')
@@ -74,12 +69,34 @@ if isTick and redis.call('HEXISTS', stateKey, 'pause') == 1 then
   return {'paused'}
 end
 
+-- gapAfterClaim returns what is left of the gap once the tick has started, or nil if the gap doesn't let it start.
+local function gapAfterClaim(tickMs)
+  local afterMs, beforeMs = readGap(stateKey)
+  local hasClockGoneBack = beforeMs > nowMs + tonumber(maxEarlyMs)
+  if not hasClockGoneBack or tickMs < afterMs or tickMs >= beforeMs then
+    return nil
+  end
+  if tickMs == afterMs then -- it has started before, so only a leader may repeat it, if it was interrupted
+    local unfinished = redis.call('HGET', stateKey, 'run') or redis.call('HGET', stateKey, 'cut') or ''
+    if mode ~= 'leader' or string.match(unfinished, '^%d+ (%a+ %d+)') ~= runName then
+      return nil
+    end
+  end
+  return formatGap(tickMs, beforeMs)
+end
+
 -- 4. Unless this is a retry, the run must be pending and due.
+local remainingGap -- set if the tick is in the gap
 if not isRetry then
   local isDone
   if isTick then
+    local tickMs = tonumber(number)
     local missedMs = tonumber(redis.call('HGET', stateKey, 'missed') or '') or 0
-    isDone = math.max(readDoneUntilMs(stateKey), missedMs) >= tonumber(number)
+    isDone = math.max(readDoneUntilMs(stateKey), missedMs) >= tickMs
+    if isDone then
+      remainingGap = gapAfterClaim(tickMs)
+      isDone = not remainingGap
+    end
   else
     local pendingTrigger = redis.call('HGET', stateKey, 'trigger') or '' -- 'NUMBER JSON'
     isDone = not hasPrefix(pendingTrigger, number .. ' ')
@@ -118,7 +135,11 @@ if attemptAndStart then
     local lostRuns = redis.call('HINCRBY', stateKey, 'lost', 1)
     if lostRuns >= tonumber(maxLostRuns) then
       redis.call('HDEL', stateKey, 'lost')
-      markTickDone()
+      markTickDone(stateKey, number, zonedTick, previousTick)
+      if remainingGap then
+        redis.call('HSET', stateKey, 'gap', remainingGap)
+        redis.call('HDEL', stateKey, 'cut') -- or the tick would look interrupted
+      end
       return {'done'}
     end
   end
@@ -132,8 +153,10 @@ end
 if not isRetry then
   if not isTick then
     redis.call('HDEL', stateKey, 'trigger')
+  elseif remainingGap then
+    redis.call('HSET', stateKey, 'gap', remainingGap)
   elseif mode == 'guarded' then
-    markTickDone()
+    markTickDone(stateKey, number, zonedTick, previousTick)
   end
 end
 redis.call('PEXPIRE', stateKey, keyTtlMs)

@@ -26,15 +26,10 @@ local zonedTick    = ARGV[9]        -- 'LAST_MS TICK_MS LOCAL_TIME' if the job h
 local retryDelayMs = ARGV[10]       -- '' if the scheduler won't retry
 local outputNote   = ARGV[11] or '' -- 'STARTED_US REASON': why Redis may have no output, or ''
 local failure      = ARGV[12] or '' -- 'STARTED_US ENDED_US SCHEDULER' if the run has ended without success, or ''
+local previousTick = ARGV[13] or '0' -- the tick before this one in ms; may be '0' if that is done
 -- include: numbers.lua
 -- include: state.lua
-
-local function markTickDone()
-  redis.call('HSET', stateKey, 'last', string.match(zonedTick, '^%d+') or number)
-  if zonedTick ~= '' then
-    redis.call('HSET', stateKey, 'local', zonedTick)
-  end
-end
+-- include: gap.lua
 
 local runName = kind .. ' ' .. number
 local attempt = fence .. ' ' .. runName .. ' ' -- the trailing space makes prefix matches exact
@@ -65,7 +60,7 @@ if not hasPrefix(running, attempt) then
     if isDone then
       redis.call('HDEL', stateKey, 'cut')
       if isPendingTick then
-        markTickDone()
+        markTickDone(stateKey, number, zonedTick, previousTick)
       end
     end
     redis.call('PEXPIRE', stateKey, keyTtlMs) -- gives a following WAIT a write to wait for
@@ -101,7 +96,7 @@ redis.call('PEXPIRE', historyKey, keyTtlMs)
 
 -- 4. Make this the last finished attempt.
 if isDone and isPendingTick then
-  markTickDone()
+  markTickDone(stateKey, number, zonedTick, previousTick)
 end
 redis.call('HSET', stateKey, 'ended', attempt, 'outcome', attempt .. outcome)
 if outputNote ~= '' then

@@ -10,6 +10,7 @@
 --   local      LAST_MS TICK_MS LOCAL_TIME    the last done tick as a zoned tick; stale if LAST_MS differs from 'last'
 --   missed     MS                            the latest tick that missed its deadline; no tick up to it may start
 --                                            (a one-off job's tick plus 1 once its alert has been raised)
+--   gap        AFTER_MS BEFORE_MS            no tick in between has started, although 'last' is later; see gap.lua
 --   since      MS                            when the job was created, rescheduled, resumed or added back
 --   new        MS                            when a scheduler that knew no earlier tick created the hash
 --   back       MS                            when a scheduler detected that Redis had lost the hash
