@@ -161,7 +161,7 @@ func (e *execution) finish(leaseCtx context.Context, outcome Outcome, jobErr err
 		IsRetried:  retry == willRetry,
 		RetryPause: e.RetryPause,
 	}
-	if retry == noRetry && end.IsDone && outcome != OK {
+	if retry == noRetry && outcome != OK {
 		end.Failure = &jobstore.Failure{Who: e.cfg.Label, Took: time.Since(e.claimedAt)}
 	}
 

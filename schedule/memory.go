@@ -240,7 +240,7 @@ func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing b
 	// Redis may also have lost every trace of a tick that this scheduler left for the next leader, or of a failed run.
 	isIdle := st.IsKnown() && st.Running == nil
 	lacksOwnOpenTick := !m.ownEnd.IsDone && m.ownEnd.TickMillis() > st.LatestTick()
-	lacksOwnFailure := m.ownEnd.Failure != nil && st.Ended != m.ownEnd.Attempt
+	lacksOwnFailure := m.ownEnd.IsDone && m.ownEnd.Failure != nil && st.Ended != m.ownEnd.Attempt
 	return m.ownEnd, isIdle && (lacksOwnOpenTick || lacksOwnFailure)
 }
 

@@ -67,7 +67,7 @@ type Finish struct {
 	Previous       Millis // see Claim
 	IsRetried      bool   // the scheduler will retry after RetryPause
 	RetryPause     time.Duration
-	Failure        *Failure // set if the run has ended without success
+	Failure        *Failure // set if the attempt didn't succeed, and won't be retried
 }
 
 // A Failure has what Finish needs to record an attempt whose claim Redis has lost.

@@ -25,7 +25,7 @@ local keyTtlMs     = ARGV[8]
 local zonedTick    = ARGV[9]        -- 'LAST_MS TICK_MS LOCAL_TIME' if the job has a time zone, or ''
 local retryDelayMs = ARGV[10]       -- '' if the scheduler won't retry
 local outputNote   = ARGV[11] or '' -- 'STARTED_US REASON': why Redis may have no output, or ''
-local failure      = ARGV[12] or '' -- 'STARTED_US ENDED_US SCHEDULER' if the run has ended without success, or ''
+local failure      = ARGV[12] or '' -- 'STARTED_US ENDED_US SCHEDULER' if the scheduler's last attempt failed, or ''
 local previousTick = ARGV[13] or '0' -- the tick before this one in ms; may be '0' if that is done
 -- include: numbers.lua
 -- include: state.lua
@@ -37,14 +37,16 @@ local running = redis.call('HGET', stateKey, 'run') or '' -- 'FENCE KIND NUMBER 
 local wasReportedLost = hasPrefix(redis.call('HGET', stateKey, 'reported') or '', attempt)
 local isPendingTick = kind == 'tick' and readDoneUntilMs(stateKey) < tonumber(number)
 
--- 1. After data loss, a scheduler restores the tick as done, which would look like a success. Restore the claim too.
+-- 1. If Redis has lost the claim of a failed run, restore it, or the run would look like a success. A done tick has
+-- to wait until join.lua has restored the job.
 local endedUs
-if failure ~= '' and running == '' and not isPendingTick then
+if failure ~= '' and running == '' then
   local startedUs, failedUs, failedOn = string.match(failure, '^(%d+) (%d+) (.*)$')
   local last, started, ended = unpack(redis.call('HMGET', stateKey, 'last', 'started', 'ended'))
   local endedFence = tonumber(string.match(ended or '', '^%d+') or '0') -- a leader uses one token for many runs
   local hasLaterAttempt = endedFence > tonumber(fence) or (tonumber(started or '') or 0) * 1000 > tonumber(startedUs)
-  if last and ended ~= attempt and not hasLaterAttempt then
+  local isReady = isDone and last and not isPendingTick or isIncomplete and isPendingTick
+  if isReady and ended ~= attempt and not hasLaterAttempt then
     running = attempt .. startedUs .. ' ' .. failedOn
     endedUs = failedUs
   end
