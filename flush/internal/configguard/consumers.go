@@ -60,3 +60,23 @@ func (rec *indexedRecord) findConsumedPattern(r *route.Route, routes route.Route
 	}
 	return "", false
 }
+
+// HasConsumed reports whether a take mapping may have consumed entries before, even under another name or in another job.
+func (rv *Reviewer) HasConsumed(ctx context.Context, c ledger.Control, r *route.Route) (bool, error) {
+	if !rv.registry.wasRead() {
+		if err := rv.registry.read(ctx, c); err != nil {
+			return false, err
+		}
+	}
+	if rv.decoded == nil || rv.decodedFrom != c.Meanings() {
+		rv.decoded, rv.decodedFrom = readRecord(c, nil), c.Meanings()
+	}
+
+	current := Of(r)
+	_, hasMoved := rv.registry.findFormerConsumer(&current)
+	hasLostData := c.IsHalted() || c.Generation() > 0
+
+	reader := r.Reader()
+	hasMatched := c.HasMatched(reader.Name, reader.Patterns) || c.HasMatched(rv.decoded.recordedName(reader), reader.Patterns)
+	return hasMoved || hasLostData || hasMatched, nil
+}

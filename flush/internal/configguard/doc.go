@@ -6,8 +6,7 @@
 //
 //   - Its meaning is incompatible with the one that the job has recorded in Redis (change.go).
 //   - It conflicts with another job's mapping (conflicts.go), or with one that has left that job (moves.go).
-//   - The data shows that its first pass would delete most rows or lose values (firstpass.go), or overwrite
-//     totals with deltas (counters.go).
+//   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason
 // pauses the mapping again. The hash covers each reason's ID, and not its message (reasons.go).
@@ -21,12 +20,6 @@
 //     show whether the new fields exist, the edit is an open question.
 //   - A mapping's family is the group of the job's mappings that read the same Redis keys.
 //   - An objection is a reason for a pause that comes from inspecting the data.
-//
-// # Counters without a merge rule
-//
-// A take mapping is paused if nearly all stored numbers would decrease, and most of them, at least five, would fall to
-// a tenth or less. Totals below 10 and values of 0 are no evidence. The check ends after about 100 entries, or when the
-// first worker that has consumed any stops.
 //
 // # Missing fields
 //

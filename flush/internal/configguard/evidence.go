@@ -30,22 +30,13 @@ type evidence struct {
 // searchedKeys is the number of Redis keys that a reviewer samples when it searches for entries itself.
 const searchedKeys = 500
 
-// HasQuestion reports whether the mapping has new fields or counter columns that entries have yet to verify. It
-// implements take.Inspector.
-func (rv *Reviewer) HasQuestion(r *route.Route) bool {
-	return rv.hasUnverifiedFields(r) || rv.counterChecks[r] != nil
-}
-
-func (rv *Reviewer) hasUnverifiedFields(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
+// HasQuestion reports whether the mapping has new fields that entries have yet to verify. It implements take.Inspector.
+func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
 
 // AdmitsKeys reports whether the given Redis keys may be consumed now. If not, a review has been requested. It
 // implements take.Inspector.
 func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
-	return rv.admitsFields(ctx, r, keys) && rv.admitsCounters(ctx, r, keys)
-}
-
-func (rv *Reviewer) admitsFields(ctx context.Context, r *route.Route, keys []string) bool {
-	if !rv.hasUnverifiedFields(r) {
+	if !rv.HasQuestion(r) {
 		return true
 	}
 	if rv.evidence[r].awaitsReview {
@@ -76,7 +67,7 @@ func (rv *Reviewer) admitsFields(ctx context.Context, r *route.Route, keys []str
 // AdmitsTaken reports whether consumed entries may be written. It may request a review either way. It implements
 // take.Inspector.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Change) bool {
-	if !rv.hasUnverifiedFields(r) {
+	if !rv.HasQuestion(r) {
 		return true
 	}
 	openEdit := rv.openEdits[r]

@@ -32,7 +32,6 @@ type Sampler interface {
 	ReadSample(ctx context.Context, r *route.Route) (Sample, error)
 	ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Change, error)
 	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
-	EachSampledEntry(ctx context.Context, r *route.Route, keys []string, visit func(*batch.Change, []any)) error
 }
 
 // An objection is a reason to pause a mapping. The zero value means that there is no objection.

@@ -127,12 +127,6 @@ const (
 	idUncounted = "uncounted %s" // Meaning.DeleteScope
 )
 
-// These messages can't be reworded either.
-const (
-	// Released monitors match this text, to suggest forgetting the other job.
-	bothJobsTake = "the job %s takes the keys %s; if this job replaces it, drain it, " +
-		"deal with its parked entries and stop it, and this one goes on"
-
-	// The data suggests a missing merge: add. This text isn't hashed, but workers search stored pauses for it.
-	reasonCollapse = "the values for column %s look like deltas, and would overwrite its totals, such as "
-)
+// bothJobsTake can't be reworded either. Released monitors match this text, to suggest forgetting the other job.
+const bothJobsTake = "the job %s takes the keys %s; if this job replaces it, drain it, " +
+	"deal with its parked entries and stop it, and this one goes on"
