@@ -118,6 +118,13 @@ func TestUpdateOfHiddenTablePausesItsMapping(t *testing.T) {
 		{name: "setting is present", policies: "TO @role USING (tenant = current_setting('search_path'))"},
 		{name: "setting is optional", policies: "TO @role USING (tenant = 'b' AND current_setting('app.tenant', true) is null)"},
 		{name: "setting has a fallback", policies: "TO @role USING (tenant = coalesce(current_setting('app.tenant', true), 'b'))"},
+		{name: "cast setting is optional", policies: "TO @role USING (tenant = 'b' AND nullif(current_setting('app.tenant', true), '')::varchar(9) IS NULL)"},
+		{name: "setting in a subquery is optional", policies: "TO @role USING (tenant = 'b' AND (SELECT current_setting('app.tenant', true)) IS NULL)"},
+		{name: "comparison has a fallback", policies: "TO @role USING (coalesce(tenant = current_setting('app.tenant', true), tenant = 'b'))"},
+		{name: "column is tested for NULL", policies: "TO @role USING (tenant = current_setting('app.tenant', true) AND nullif(tenant, 'a') IS NULL)", write: "SELECT"},
+		{name: "column has a fallback", policies: "TO @role USING (coalesce(tenant, ')') = current_setting('app.tenant', true))", write: "SELECT"},
+		{name: "setting is the fallback", policies: "TO @role USING (tenant = coalesce(nullif(tenant, tenant), current_setting('app.tenant', true)))", write: "SELECT"},
+		{name: "only another setting is optional", policies: "TO @role USING (current_setting('app.region', true) IS NULL AND tenant = current_setting('app.tenant', true))", write: "SELECT"},
 		{name: "another policy needs no setting", policies: "TO @role USING (tenant = current_setting('app.tenant', true))|TO @role USING (tenant = 'b')"},
 	}
 	for _, tt := range tests {

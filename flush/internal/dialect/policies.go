@@ -2,6 +2,7 @@ package dialect
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -13,13 +14,55 @@ type policy struct {
 	condition    string // its USING expression
 	isPermissive bool   // it admits rows, whereas a restrictive policy only filters them
 	namesUser    bool   // it names this user or one of its groups, rather than PUBLIC
-	unsetSetting string // a setting that its condition reads and this session lacks, if any
+
+	unsetSettings string // the settings that its condition reads and this session lacks, separated by spaces
 }
 
-// lacksSetting reports whether the condition depends on a setting that this session lacks, and has no fallback for it.
-// PostgreSQL prints the keywords of a condition in upper case.
-func (p policy) lacksSetting() bool {
-	return p.unsetSetting != "" && !strings.Contains(p.condition, "IS NULL") && !strings.Contains(p.condition, "COALESCE")
+// missingSetting returns a setting that the condition depends on, this session lacks, and that has no fallback, or "".
+func (p policy) missingSetting() string {
+	for setting := range strings.FieldsSeq(p.unsetSettings) {
+		if !hasFallback(p.condition, setting) {
+			return setting
+		}
+	}
+	return ""
+}
+
+// nullTest matches IS NULL at the start of a text, after an optional cast.
+var nullTest = regexp.MustCompile(`^(::[\w ."]+(\([\d,]+\))?)? IS NULL`)
+
+// hasFallback reports whether a condition reads a setting inside the operand of IS NULL, or in an argument of COALESCE
+// other than the last. A test of something else, such as deleted_at IS NULL, doesn't make up for the setting.
+//
+// PostgreSQL prints a condition with its keywords in upper case, and with parentheses around each operation.
+func hasFallback(condition, setting string) bool {
+	const function = "current_setting"
+	call := function + "('" + setting + "'"
+
+	var open []int // the positions of the unclosed parentheses
+	isQuoted := false
+	for i, char := range condition {
+		switch {
+		case char == '\'':
+			isQuoted = !isQuoted
+		case isQuoted:
+		case char == '(':
+			open = append(open, i)
+		case len(open) == 0:
+		case char == ',':
+			start := open[len(open)-1]
+			if strings.HasSuffix(condition[:start], "COALESCE") && strings.Contains(condition[start:i], call) {
+				return true
+			}
+		case char == ')':
+			start := max(0, open[len(open)-1]-len(function)) // the parenthesis may be that of the call itself
+			open = open[:len(open)-1]
+			if strings.Contains(condition[start:i], call) && nullTest.MatchString(condition[i+1:]) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (p policy) admits(command string) bool {
@@ -51,7 +94,7 @@ func (t securedTable) allows(commands ...string) bool {
 // finds no row, the user's part of the table is empty.
 func (t securedTable) isOpenFor(command string) bool {
 	return slices.ContainsFunc(t.policies, func(p policy) bool {
-		return p.admits(command) && (p.namesUser && !p.lacksSetting() || p.condition == "true")
+		return p.admits(command) && (p.namesUser && p.missingSetting() == "" || p.condition == "true")
 	})
 }
 
@@ -61,8 +104,8 @@ func (t securedTable) hiddenError(command string) error {
 	var cause string
 	for _, p := range t.policies {
 		remedy = strings.Replace(remedy, "POLICY "+p.quotedName+" ", "POLICY flush_all_rows ", 1) // if the name is taken
-		if p.admits(command) && p.lacksSetting() {
-			cause = "a policy needs " + p.unsetSetting + ", but setting it discards the values for rows that stay hidden; "
+		if setting := p.missingSetting(); p.admits(command) && setting != "" {
+			cause = "a policy needs " + setting + ", but setting it discards the values for rows that stay hidden; "
 		}
 	}
 	restricts := func(p policy) bool { return !p.isPermissive && p.appliesTo(command) }

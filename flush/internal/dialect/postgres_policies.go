@@ -21,7 +21,8 @@ WHERE row_security_active(to_regclass(t)) AND has_table_privilege('pg_catalog.pg
 const postgresPoliciesQuery = `SELECT quote_ident(polname),
   CASE polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE' WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
   coalesce(pg_get_expr(polqual, polrelid), ''), polpermissive, 0 <> ALL (polroles),
-  (SELECT coalesce(min(m[1]), '') FROM regexp_matches(pg_get_expr(polqual, polrelid), 'current_setting[(]''([^'']+)', 'g') AS m
+  (SELECT coalesce(string_agg(m[1], ' '), '')
+    FROM regexp_matches(pg_get_expr(polqual, polrelid), 'current_setting[(]''([^'']+)', 'g') AS m
     WHERE coalesce(current_setting(m[1], true), '') = '')
 FROM pg_policy
 WHERE polrelid = to_regclass($1::text)
@@ -80,7 +81,7 @@ func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...str
 func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) error {
 	scan := func(rows *sql.Rows) error {
 		var p policy
-		err := rows.Scan(&p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser, &p.unsetSetting)
+		err := rows.Scan(&p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser, &p.unsetSettings)
 		t.policies = append(t.policies, p)
 		return err
 	}
