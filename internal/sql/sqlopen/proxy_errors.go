@@ -58,8 +58,14 @@ var proxyOutages = []proxyOutage{{
 	phrases: []string{
 		"auth_query connection failed", "auth_query secret check timed out", "connection to database not available",
 		"failed to retrieve database credentials",
+		"query failed: tcp ", "query failed: ssl ", "query failed: terminating connection", "query failed: the database system is",
 	},
 	reason: proxyLacksServer,
+}, {
+	// Supavisor's pool for the tenant is starting, or moving to another node.
+	codes:   hostedProxyCodes,
+	phrases: []string{"ESUBSCRIBERETRIES", "EPROXYSTARTFAILED", "EPROXYSUPERVISORUNAVAILABLE"},
+	reason:  proxyLacksServer,
 }, {
 	codes:  []string{"2003", "9001", "9002", "9501"}, // MySQL Router, ProxySQL (900x) and RDS Proxy
 	reason: proxyLacksServer,

@@ -41,6 +41,16 @@ func TestOnlyAProxyOutageIsAwaited(t *testing.T) {
 		"password query can't connect":  {postgres("XX000", "(EAUTHQUERY) auth_query connection failed: timeout"), true},
 		"password queries keep failing": {postgres("XX000", "(ECIRCUITBREAKER) failed to retrieve database credentials after multiple attempts"), true},
 		"password query finds no role":  {postgres("XX000", "(EAUTHQUERY) user not found in the database"), false},
+		"password query is cut off":     {postgres("XX000", "(EAUTHQUERY) authentication query failed: tcp recv: closed"), true},
+		"password query loses TLS":      {postgres("XX000", "(EAUTHQUERY) authentication query failed: ssl recv: closed"), true},
+		"password query is terminated":  {postgres("XX000", "(EAUTHQUERY) authentication query failed: terminating connection due to administrator command"), true},
+		"password query is too early":   {postgres("XX000", "(EAUTHQUERY) authentication query failed: the database system is starting up"), true},
+		"password query is denied":      {postgres("XX000", "(EAUTHQUERY) authentication query failed: permission denied for table pg_authid"), false},
+
+		// Only the code in parentheses is matched.
+		"pool can't be joined":  {postgres("XX000", "(ESUBSCRIBERETRIES) any text"), true},
+		"proxy doesn't start":   {postgres("XX000", "(EPROXYSTARTFAILED) any text"), true},
+		"supervisor is missing": {postgres("XX000", "(EPROXYSUPERVISORUNAVAILABLE) any text"), true},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) { assert.Equal(t, sqlopen.IsDown(tt.err), tt.isDown) })
