@@ -15,6 +15,8 @@ func (s *Sizer) BatchSize() int { return s.batchSize }
 // AdjustAfterBatch adjusts the batch size after a batch was written. size is the limit with which the batch was read, and
 // full reports whether the batch reached that limit.
 func (s *Sizer) AdjustAfterBatch(size int, full bool, took time.Duration) {
+	took -= s.commitWait // a smaller batch wouldn't shorten it
+	s.commitWait = 0
 	if s.fixed {
 		return
 	}
@@ -50,4 +52,7 @@ func (s *Sizer) shrinkBatchTo(size int) { s.batchSize = max(FirstRows, min(s.bat
 func (s *Sizer) growBatchBy(factor int) { s.batchSize = min(factor*s.batchSize, s.maxBatch) }
 
 // AdjustAfterFailedPass undoes any growth of the batch size, because large requests may have caused the failure.
-func (s *Sizer) AdjustAfterFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }
+func (s *Sizer) AdjustAfterFailedPass() {
+	s.batchSize = min(s.batchSize, s.defaultBatch)
+	s.commitWait = 0
+}

@@ -17,6 +17,10 @@ const (
 
 	// maxCommitCostPerRow ensures that waits, however long, leave room for about 250 rows in a transaction.
 	maxCommitCostPerRow = 400 * time.Microsecond
+
+	// minCommitCost is the part of a slow commit that always counts, so that a transaction at most doubles. If a stall
+	// has inflated the shortest commit, a slow disk's time for each page would otherwise pass for a fixed cost.
+	minCommitCost = maxLockTime / 4
 )
 
 // observe records a commit, and returns the part of its duration that counts against the row limits.
@@ -26,5 +30,6 @@ func (c *commitCost) observe(rows int, took time.Duration) time.Duration {
 	if c.shortest == 0 || took < c.shortest {
 		c.shortest = took
 	}
-	return min(excess/commitTolerance, time.Duration(rows)*maxCommitCostPerRow)
+	cost := max(excess/commitTolerance, min(took, minCommitCost))
+	return min(cost, time.Duration(rows)*maxCommitCostPerRow)
 }

@@ -15,7 +15,9 @@ const nearlyFull = 0.9
 func (s *Sizer) AdjustAfterCommit(changes []batch.Change, took, exclusiveCommit time.Duration) {
 	size := s.measure(changes)
 	if exclusiveCommit > 0 {
-		took += s.commitCost.observe(size.totalRows, exclusiveCommit) - exclusiveCommit
+		wait := exclusiveCommit - s.commitCost.observe(size.totalRows, exclusiveCommit)
+		took -= wait
+		s.commitWait += wait
 	}
 	s.overhead.observe(len(changes), took)
 

@@ -19,6 +19,7 @@ type Sizer struct {
 	limits      map[*route.Route]float64 // table rows per transaction
 	overhead    overhead                 // the fixed cost of a transaction
 	commitCost  commitCost               // the part of an exclusive commit that its rows cause
+	commitWait  time.Duration            // the rest of the current batch's exclusive commits
 	lastTimeout time.Duration            // how long the last timed-out transaction ran
 }
 

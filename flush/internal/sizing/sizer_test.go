@@ -106,6 +106,67 @@ func TestSizerCountsOnlyTheCommitTimeOfRows(t *testing.T) {
 	}
 }
 
+// writeBatches writes a backlog to a simulated SQLite file, and returns the rows of each transaction.
+func writeBatches(batches int, commitTime func(transaction, rows int) time.Duration) (transactions []int) {
+	sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
+	backlog := newBacklog(maxBatch)
+	for range batches {
+		size := sizer.BatchSize()
+		var batchTime time.Duration
+		for changes := backlog[:size]; len(changes) > 0; {
+			n := sizer.CountFitting(changes)
+			commit := commitTime(len(transactions), n)
+			took := commit + time.Duration(n)*10*time.Microsecond
+			sizer.AdjustAfterCommit(changes[:n], took, commit)
+			batchTime += took
+			transactions = append(transactions, n)
+			changes = changes[n:]
+		}
+		sizer.AdjustAfterBatch(size, true, batchTime)
+	}
+	return transactions
+}
+
+func TestSlowSyncsDoNotShrinkBatches(t *testing.T) {
+	for name, c := range map[string]struct {
+		sync       time.Duration
+		minAverage int
+	}{
+		"slow":      {sync: 600 * time.Millisecond, minAverage: 400},
+		"very slow": {sync: 2 * time.Second, minAverage: 250},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const batches = 20
+			transactions := writeBatches(batches, func(transaction, _ int) time.Duration {
+				if transaction == 0 { // the disk is still idle
+					return time.Millisecond
+				}
+				return c.sync
+			})
+
+			written := 0
+			for _, rows := range transactions {
+				written += rows
+			}
+			assert.GreaterOrEqual(t, written/len(transactions), c.minAverage, "average rows per transaction")
+		})
+	}
+}
+
+func TestStalledFirstCommitDoesNotHideSlowPages(t *testing.T) {
+	const perPage = 3 * time.Millisecond
+	for stall := time.Duration(0); stall <= 2*time.Second; stall += 100 * time.Millisecond {
+		transactions := writeBatches(20, func(transaction, rows int) time.Duration {
+			if transaction == 0 {
+				return stall + time.Duration(rows)*perPage
+			}
+			return time.Duration(rows) * perPage
+		})
+
+		assert.LessOrEqual(t, slices.Max(transactions), 600, "rows of the largest transaction after a stall of", stall)
+	}
+}
+
 func TestSizerIgnoresJitter(t *testing.T) {
 	sizer := sizing.NewSizer(defaultBatch, maxBatch, automatic)
 	backlog := newBacklog(maxBatch)
