@@ -32,6 +32,16 @@ type Pause struct {
 	//   - change whether rows are deleted with their Redis keys
 	//   - delete most of a table's rows in its first pass (see Mapping.Missing)
 	ChangesMeaning bool `json:"changes_meaning,omitempty"`
+
+	// Owner is set if the mapping is paused because a job with another prefix and database consumed its Redis keys
+	// first. Forgetting that job ends the pause; see [Engine.Forget].
+	Owner Owner `json:"owner,omitzero"`
+}
+
+// An Owner is the job that the Redis keys of a paused mapping belong to.
+type Owner struct {
+	Job    string `json:"job"`
+	Prefix string `json:"prefix"` // empty for [lockkeeper.NoPrefix]
 }
 
 // exportPauses returns the pauses sorted by name, so the job's own pause comes first.
@@ -51,6 +61,7 @@ func exportPauses(stored map[string]ledger.Pause) []Pause {
 			Auto:           p.Auto || changesMeaning,
 			Retries:        p.Retries,
 			ChangesMeaning: changesMeaning,
+			Owner:          Owner{Job: p.Owner.Job, Prefix: p.Owner.Prefix},
 		})
 	}
 	return pauses

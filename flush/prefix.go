@@ -3,10 +3,15 @@ package flush
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // warnOfOtherPrefix warns if the job's lock and its state have different prefixes. This isn't an error, because such a
@@ -30,10 +35,57 @@ func describePrefix(prefix string) string {
 	return prefix
 }
 
-// warnOfRivalJobs logs the running jobs under the default prefix that compete for this job's Redis keys. Finding other
-// prefixes would take a scan. It ignores errors, because the Redis user needs no access to another prefix.
+// literalPrefix returns the text that the job's own Redis keys start with.
+func (e *Engine) literalPrefix() string {
+	if e.cfg.Prefix == lockkeeper.NoPrefix {
+		return ""
+	}
+	return cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix)
+}
+
+// newWorkerReviewer returns a reviewer that also keeps the job from consuming the keys of another deployment.
+func (e *Engine) newWorkerReviewer() *configguard.Reviewer {
+	reviewer := e.newReviewer(e.sink)
+	if e.sink.tables != nil {
+		reviewer.RespectOwners(e.literalPrefix(), e.jobUnder, e.sink.tables)
+	}
+	return reviewer
+}
+
+// announcePrefix lets the jobs under other prefixes find this one, until stop is called. They always look under the
+// default prefix.
+func (e *Engine) announcePrefix(ctx context.Context) (stop func()) {
+	prefix := e.literalPrefix()
+	if prefix == lockkeeper.DefaultPrefix || !slices.ContainsFunc(e.job.Routes, configguard.Consumes) {
+		return func() {}
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		id := rand.Text()
+		for ctx.Err() == nil {
+			// Any other failure is retried. A Redis user that is confined to its prefix still flushes.
+			if err := e.job.Ledger.AnnouncePrefix(ctx, id, prefix); err != nil && script.Denied(err.Error()) {
+				return
+			}
+			_ = sleep(ctx, job.CheckInterval)
+		}
+
+		withdrawCtx, cancelWithdraw := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancelWithdraw()
+		_ = e.job.Ledger.WithdrawPrefix(withdrawCtx, id) // otherwise, the announcement expires
+	})
+	return func() {
+		cancel()
+		loop.Wait()
+	}
+}
+
+// warnOfRivalJobs logs the running jobs under the default prefix that compete for this job's Redis keys, unless one of
+// the two is paused for that. It ignores errors, because the Redis user needs no access to another prefix.
 func (e *Engine) warnOfRivalJobs(ctx context.Context) {
-	if cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix) == lockkeeper.DefaultPrefix {
+	if e.literalPrefix() == lockkeeper.DefaultPrefix {
 		return
 	}
 	control, err := e.job.Ledger.ReadControl(ctx)

@@ -77,6 +77,6 @@ func (rv *Reviewer) HasConsumed(ctx context.Context, c ledger.Control, r *route.
 	hasLostData := c.IsHalted() || c.Generation() > 0
 
 	reader := r.Reader()
-	hasMatched := c.HasMatched(reader.Name, reader.Patterns) || c.HasMatched(rv.decoded.recordedName(reader), reader.Patterns)
-	return hasMoved || hasLostData || hasMatched, nil
+	isMatched := c.HasMatched(reader.Name, reader.Patterns) || c.HasMatched(rv.decoded.recordedName(reader), reader.Patterns)
+	return hasMoved || hasLostData || isMatched, nil
 }

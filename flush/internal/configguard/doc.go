@@ -2,10 +2,11 @@
 //
 // A [Meaning] describes how a mapping interprets its Redis keys: whether they hold deltas or running totals,
 // whether they are consumed, and whether their rows are deleted with them. A [Reviewer] pauses a mapping in
-// three cases:
+// four cases:
 //
 //   - Its meaning is incompatible with the one that the job has recorded in Redis (change.go).
 //   - It conflicts with another job's mapping (conflicts.go), or with one that has left that job (moves.go).
+//   - A job under another prefix, with another database, consumed its keys first (owners.go).
 //   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason

@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A key prefix separates the state of jobs, but not the application's Redis keys, so a staging job with its own prefix
-// consumes production's entries. Such a conflict is only reported: nothing says which of the two is production, and a
-// pause could stop the wrong one.
+// This file reports the conflicts with jobs under other prefixes that no pause settles (owners.go): one of the jobs only
+// copies the keys, they share a database, or it is unknown which consumed the keys first.
 
 // An OpenJob function opens the state of another job on the same Redis. prefix is its literal key prefix.
 type OpenJob func(prefix, name string) *job.Job
@@ -33,11 +33,11 @@ func CompareWithPrefix(
 
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
 		theirs, _ := decodeRegistration(texts[name]) // an unreadable registration counts as none
-
-		// A copy of a database keeps its identity. Two jobs with the same name can't both write to the original.
-		sharesDatabase := database != "" && theirs.Database == database && name != j.Name
-		conflicts := describeRival(j.Routes, fmt.Sprintf("job %s under the prefix %q", name, prefix), theirs, sharesDatabase)
-		if len(conflicts) == 0 {
+		hasConflict := func(r *route.Route) bool {
+			ours := Of(r)
+			return slices.ContainsFunc(theirs.Meanings, ours.conflictsWith)
+		}
+		if !slices.ContainsFunc(j.Routes, hasConflict) {
 			continue
 		}
 
@@ -45,24 +45,50 @@ func CompareWithPrefix(
 		if err != nil {
 			return findings, err
 		}
-		if status.HasActiveWorker() || status.HasReadyWorker() {
-			findings = append(findings, conflicts...)
+		if !status.HasActiveWorker() && !status.HasReadyWorker() {
+			continue
 		}
+		control, err := j.Ledger.ReadControl(ctx)
+		if err != nil {
+			return findings, err
+		}
+
+		// A copy of a database keeps its identity. Two jobs with the same name can't both write to the original.
+		sharesDatabase := database != "" && theirs.Database == database && name != j.Name
+		other := rival{Owner: ledger.Owner{Job: name, Prefix: prefix}, meanings: theirs.Meanings, status: status}
+		findings = append(findings, other.describeConflicts(j.Routes, control, sharesDatabase)...)
 	}
 	return findings, nil
 }
 
-// describeRival returns a finding for each of the routes that conflicts with another job's registration.
-func describeRival(routes route.Routes, rival string, registered registration, sharesDatabase bool) []flushstate.Finding {
+// findUnsettled returns a mapping of the rival that conflicts with r, unless a pause or an exception separates them.
+func (o *rival) findUnsettled(r *route.Route, c ledger.Control) (theirs Meaning, found bool) {
+	if c.MappingPause(r.Name).HasOwner() {
+		return Meaning{}, false
+	}
+	ours, ourKeys := Of(r), keySetOf(r)
+	theirUses := readFirstUses(o.status.Control)
+	for _, theirs := range o.meanings {
+		theirKeys, _ := theirUses.findCurrent(theirs)
+		isExcepted := !ours.sharesSetWith(theirs) && (ourKeys.excepts(theirKeys) || theirKeys.excepts(ourKeys))
+		if ours.conflictsWith(theirs) && !isExcepted && !o.status.Control.MappingPause(theirs.Mapping).HasOwner() {
+			return theirs, true
+		}
+	}
+	return Meaning{}, false
+}
+
+// describeConflicts returns a finding for each of the routes that conflicts with the rival.
+func (o *rival) describeConflicts(routes route.Routes, c ledger.Control, sharesDatabase bool) []flushstate.Finding {
 	var findings []flushstate.Finding
+	rival := describeJob(o.Job, o.Prefix)
 	for _, r := range routes {
-		ours := Of(r)
-		i := slices.IndexFunc(registered.Meanings, ours.conflictsWith)
-		if i < 0 {
+		theirs, found := o.findUnsettled(r, c)
+		if !found {
 			continue
 		}
 
-		theirs := registered.Meanings[i]
+		ours := Of(r)
 		finding := flushstate.Finding{
 			Mapping:     r.Name,
 			Kind:        flushstate.KindOtherPrefix,
@@ -72,6 +98,9 @@ func describeRival(routes route.Routes, rival string, registered registration, s
 			Consequence: "each job gets only some of the changes",
 			Remedy: "a prefix doesn't separate the application's keys; " +
 				"stop one job, or give each environment its own Redis server or database number",
+		}
+		if hasNeverRun := c.Meanings() == ""; hasNeverRun && !sharesDatabase && keySetOf(r).overlaps(keySet{Source: theirs}) {
+			finding.Consequence = "only the job that was there first gets their changes"
 		}
 		switch {
 		case ours.sharesSetWith(theirs):

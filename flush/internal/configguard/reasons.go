@@ -111,6 +111,13 @@ var (
 			"this mapping resumes after you run flush load or flush resume --accept-empty for that job",
 	}
 
+	// A job under another prefix consumed the same data first.
+	reasonOtherOwner = explanation{
+		id: "%s owns %s",
+		message: "%s was the first to consume the keys %s, and writes to another database; " +
+			"give each environment its own Redis server or database number",
+	}
+
 	// A mapping from another job has one of the edits above.
 	reasonMoved = explanation{
 		id:      "the mapping has moved from job %s, and %s",

@@ -72,6 +72,7 @@ func (reg *registry) own() registration {
 type otherJob struct {
 	registration
 	name                string
+	control             ledger.Control
 	epoch               int64
 	isRunning           bool
 	hasUnwrittenEntries bool // it is stopped, and has consumed data that is still staged or parked
@@ -169,6 +170,7 @@ func (reg *registry) loadState(ctx context.Context, other *otherJob) error {
 	if err != nil {
 		return err
 	}
+	other.control = status.Control
 	other.epoch = status.Epoch
 	// A newly elected worker registers its job before it reports itself as active, so a ready standby counts too.
 	other.isRunning = status.HasActiveWorker() || status.HasReadyWorker()

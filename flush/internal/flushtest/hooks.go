@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
 // A HookConn calls hooks before and after each script that an engine runs. A hook can modify Redis or the database at
@@ -49,7 +50,7 @@ func (c *HookConn) StepOf(keys, args []string) Step {
 	switch {
 	case len(keys) == 1 && keys[0] == c.keys.Control && len(args) == 0:
 		return StepPoll
-	case len(keys) == 0, strings.HasSuffix(keys[0], ":lk-registry"):
+	case len(keys) == 0, strings.HasSuffix(keys[0], ":lk-registry"), keys[0] == ledger.PrefixesKey:
 		return StepOther
 	case len(keys) == 1 && keys[0] == c.keys.Epoch:
 		return StepInstall

@@ -27,7 +27,19 @@ type Pause struct {
 	// Change identifies a config change that would reinterpret the mapping's Redis keys, which an operator must
 	// accept. Such a pause doesn't set Auto, because any config change ends an automatic pause.
 	Change string `json:"change,omitempty"`
+
+	Owner Owner `json:"owner,omitzero"` // set if the mapping's keys belong to a job under another prefix
 }
+
+// An Owner is the job that consumed some Redis keys first.
+type Owner struct {
+	Job      string `json:"job"`
+	Prefix   string `json:"prefix"`
+	Database string `json:"database"` // the identity of its database
+}
+
+// HasOwner reports whether a mapping is paused because its keys belong to a job under another prefix.
+func (p Pause) HasOwner() bool { return p.Owner.Job != "" }
 
 func (p Pause) encode() string {
 	p.Since = p.Since.UTC().Truncate(time.Millisecond)

@@ -109,9 +109,14 @@ type Report struct {
 // than maxAge, and returns the rest. With a maxAge of 0, it neither reads nor deletes the reports of other
 // processes.
 func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge time.Duration) ([]Report, error) {
+	return l.exchange(ctx, l.keys.Members, id, text, maxAge)
+}
+
+// exchange is ExchangeReports for any hash.
+func (l *Ledger) exchange(ctx context.Context, hash, id, text string, maxAge time.Duration) ([]Report, error) {
 	const replyLength = 2 // the server's time and the reports
 	maxAgeMicros := strconv.FormatInt(maxAge.Microseconds(), 10)
-	reply, err := l.redis.EvalList(ctx, memberScript, replyLength, []string{l.keys.Members}, id, text, maxAgeMicros)
+	reply, err := l.redis.EvalList(ctx, memberScript, replyLength, []string{hash}, id, text, maxAgeMicros)
 	if err != nil {
 		return nil, err
 	}

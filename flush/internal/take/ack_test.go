@@ -32,7 +32,9 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 			queue.Create = false
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
 			env.Exec("CREATE TABLE log (id integer PRIMARY KEY, line text CONSTRAINT short_line CHECK (length(line) = 1))")
+			env.Do("RPUSH", "log", "x") // a mapping's very first batch is followed by a check, and not overlapped by the next
 			env.RunPass()
+			env.Exec("DELETE FROM log")
 			env.Do("RPUSH", "log", "too long", "a", "b")
 
 			errPublish := errors.New("connection reset")

@@ -16,6 +16,25 @@ func TestHiddenTableGetsAdviceToAddPolicy(t *testing.T) {
 	assert.Equal(t, state.Do.String(), "make sure that only the flush uses the role, then add the policy named in the error")
 }
 
+func TestPauseForOwnerOffersToForgetItUnderItsOwnPrefix(t *testing.T) {
+	for name, tt := range map[string]struct{ prefix, want string }{
+		"default prefix": {prefix: "lockkeeper:", want: "lockkeeper flush forget views --redis-ca ca.pem --prefix lockkeeper:"},
+		"no prefix":      {prefix: "", want: "lockkeeper flush forget views --redis-ca ca.pem --prefix ''"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			owner := flush.Owner{Job: "views", Prefix: tt.prefix}
+			pause := flush.Pause{Table: "post", Auto: true, ChangesMeaning: true, Owner: owner}
+			s := flushWithStatus(flush.Status{Pauses: []flush.Pause{pause}})
+			s.origin.commands.Flags = []string{"--redis-ca", "ca.pem", "--prefix", "staging:"}
+
+			state := s.describePausedMappings()
+
+			assert.Equal(t, state.Do.Command, "", "neither resume nor forget is safe to paste")
+			assert.Equal(t, state.Decision.Choices[1].Command, tt.want)
+		})
+	}
+}
+
 func TestResumingStatesItsCostIfAMappingMayWait(t *testing.T) {
 	workerWith := func(after map[string][]string) []flush.Member {
 		return []flush.Member{{ID: "web-1/12", Epoch: 1, After: after}}

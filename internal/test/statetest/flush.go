@@ -83,9 +83,12 @@ func flushStatuses() map[string]flush.Status {
 		"no report":          {Members: []flush.Member{{Label: "web-2", Ready: true}}},
 		"standby not ready":  {Members: []flush.Member{active, {Label: "web-2", Trouble: "EOF"}}},
 
-		"paused":            withPause(flush.Pause{Reason: "audit"}),
-		"paused mapping":    withPause(flush.Pause{Table: "post", Reason: "ALTER TABLE post"}),
-		"unsafe edit":       withPause(flush.Pause{Table: "post", Auto: true, ChangesMeaning: true, Reason: "new key"}),
+		"paused":         withPause(flush.Pause{Reason: "audit"}),
+		"paused mapping": withPause(flush.Pause{Table: "post", Reason: "ALTER TABLE post"}),
+		"unsafe edit":    withPause(flush.Pause{Table: "post", Auto: true, ChangesMeaning: true, Reason: "new key"}),
+		"other owner": withPause(flush.Pause{
+			Table: "post", Auto: true, ChangesMeaning: true, Reason: "owned", Owner: flush.Owner{Job: "views", Prefix: "shop:"},
+		}),
 		"too many parked":   withPause(flush.Pause{Table: "post", Auto: true, Reason: "invalid values"}),
 		"missing privilege": withPause(flush.Pause{Table: "post", Auto: true, Retries: true, Reason: "SQLSTATE 42501"}),
 
