@@ -486,10 +486,9 @@ func TestRunningJobUnderAnotherPrefixIsReported(t *testing.T) {
 
 		worker := staging.StartWorker("staging", staging.Sink, nil)
 		worker.WaitForLog("job players under the prefix")
-		live.WaitFor("production is warned", func() bool { return strings.Contains(summarize(diagnoseJob(live)), warning) })
+		staging.WaitForStatus("staging is paused", func(s flush.Status) bool { return len(s.Pauses) == 1 })
 		live.AssertPauses()
-
-		worker.Stop()
+		assert.Contains(t, summarize(diagnoseJob(staging)), "warning pause")
 		assert.NotContains(t, summarize(diagnoseJob(live)), warning)
 	}, flushtest.ViewIncrements("v:{id}"))
 }

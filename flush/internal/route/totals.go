@@ -8,9 +8,8 @@ import (
 
 // A PossibleTotal is a column that may hold running totals, which a delta from Redis would destroy.
 type PossibleTotal struct {
-	Column          string
-	CellIndex       int  // the column's index in a table row
-	ConsumesCounter bool // its values are consumed, and the application may be incrementing them
+	Column    string
+	CellIndex int // the column's index in a table row
 }
 
 // PossibleTotals returns the numeric columns that the mapping overwrites without an explicit merge: replace.
@@ -27,11 +26,7 @@ func (r *Route) PossibleTotals() []PossibleTotal {
 			continue
 		}
 		cellIndex := len(r.Table.Key) + i // in a table row, these columns follow the primary key
-		totals = append(totals, PossibleTotal{
-			Column:          column.Name,
-			CellIndex:       cellIndex,
-			ConsumesCounter: r.Take && r.Mapper.HasPlainValues() && r.Mapper.IsCounter(cellIndex),
-		})
+		totals = append(totals, PossibleTotal{Column: column.Name, CellIndex: cellIndex})
 	}
 	return totals
 }
