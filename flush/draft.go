@@ -18,9 +18,9 @@ type DraftOptions struct {
 	Keys   string // a glob such as "article:*:views", or a pattern as in Mapping.Keys
 	Each   string // a glob, or a pattern as in Each.Name; if empty, inferred from the names in Redis
 	Table  string // if empty, a new table named after the Redis keys
-	Column string // the column for the value or score; if empty, inferred from the key names
+	Column string // the column for the value or score; if empty, one that is named like the keys
 	As     string // what the keys hold: increments, totals, queue or copy; if empty, no mapping uses Take
-	Group  string // the consumer group that has flushed the stream so far, or "none"; inferred if empty
+	Group  string // the consumer group that has flushed the stream so far, or "none"
 
 	DB      *sql.DB // nil is treated as a database without tables
 	Dialect sqlfence.Dialect
@@ -36,8 +36,8 @@ type DraftOptions struct {
 // returns an empty name and a list of the key patterns found in Redis. The output is meant for people to read, and
 // may change between releases.
 //
-// If Draft would have to guess, the error matches [lockkeeper.ErrInvalid]. It may then still return mappings, with
-// FILL_IN placeholders for the user to complete. Errors from Redis match [lockkeeper.ErrUnavailable].
+// If a setting needs the user's decision, the error matches [lockkeeper.ErrInvalid]. Draft then usually returns the
+// mappings too, with a FILL_IN placeholder for each question. Errors from Redis match [lockkeeper.ErrUnavailable].
 //
 // Draft serves the lockkeeper command, and is not a stable API.
 func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, mappings string, err error) {
@@ -70,7 +70,7 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 	if err != nil {
 		return "", "", err
 	}
-	sampled, err := sample.Read(ctx, conn, request.Query())
+	sampled, err := sample.Read(ctx, conn, request.KeyPattern())
 	if err != nil {
 		return "", "", err
 	}

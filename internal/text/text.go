@@ -1,7 +1,6 @@
 package text
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -156,17 +155,6 @@ func OrDash(s string) string {
 	}
 
 	return s
-}
-
-// CompareNatural compares a and b numerically if both are numbers, and lexically otherwise.
-func CompareNatural(a, b string) int {
-	x, errA := strconv.ParseFloat(a, 64)
-	y, errB := strconv.ParseFloat(b, 64)
-	if errA != nil || errB != nil {
-		return strings.Compare(a, b)
-	}
-
-	return cmp.Compare(x, y)
 }
 
 // FirstFree returns the first name that isn't in taken, ignoring case. If all are taken, it adds a numeric suffix to

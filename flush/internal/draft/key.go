@@ -1,203 +1,152 @@
 package draft
 
 import (
-	"context"
-	"fmt"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// This file proposes a mapping's key: the columns that identify an entry's row. key_search.go lists the candidates,
-// key_rank.go orders them, and key_evidence.go collects the evidence for each.
-//
-// Most functions take the facts: the flags of init, the sample from Redis, and the target table.
-//
-// Some keys need a type column. In a polymorphic association, owner_id alone doesn't identify a row, because
-// owner_type says whether the owner 7 is a post or a comment.
+const sqlGuide = "docs/guides/flush.md#custom-sql"
 
-// The limits of the search for a key.
-const (
-	maxAssignments = 2000 // ways to assign parts to columns that are kept for each part
-	maxLookups     = 30   // candidate keys that are looked up in the table
-)
-
-// proposeKey lists the ways to identify an entry's row, the likeliest first.
-func proposeKey(ctx context.Context, f facts) choice[rowKey] {
-	isTableEmpty := f.table.isEmpty(ctx)
-	ranker := keyRanker{facts: f, isTableEmpty: isTableEmpty}
-	keys := findPlausibleKeys(ctx, f, ranker)
-
-	options, err := offerUnambiguousKeys(ctx, f, keys)
-	if err != nil {
-		return choice[rowKey]{question: err.Error()}
-	}
-
-	if hasClueForFirstKey(ctx, f, options, ranker) {
-		options[0].hasClue = true
-	}
-	if isTableEmpty {
-		acceptOnlyUniqueKey(ctx, f, options)
-	}
-	if f.As == Queue {
-		if len(options) == 0 {
-			options = offerKeysByValues(ctx, f)
-		}
-		options = offerNewRows(f, options)
-	}
-
-	question := fmt.Sprintf("which columns of table %s identify the row for %s?",
-		quote(f.table.name), quote(f.entries[0].describe()))
-	// differsInNames says that the options name different columns, so the wrong pick would misplace values.
-	return choice[rowKey]{options: options, question: question, differsInNames: true}
+// A rowKey lists the columns that identify an entry's row. It is empty if every entry becomes a new row.
+type rowKey struct {
+	pieces        []*piece      // the user must choose a column for those that have none
+	open          []tableColumn // the columns of a unique index for which the user must choose a value
+	isUnique      bool          // a unique index covers the key
+	hasDuplicates bool          // several rows are known to share a value of it
 }
 
-// findPlausibleKeys looks up the most promising keys in the table. It then ranks them again, because the
-// matched rows affect the rank.
-func findPlausibleKeys(ctx context.Context, f facts, ranker keyRanker) []rowKey {
-	candidates := lists.SortByRank(listKeys(f), ranker.rank)
-	candidates = lists.Head(candidates, maxLookups)
+func (k rowKey) width() int { return len(k.pieces) + len(k.open) }
 
-	// For each key that lacks its type column, also try versions that include it.
-	candidates = addOwnerTypes(ctx, f, candidates)
+// isComplete reports whether there is a key, and it needs no answer.
+func (k rowKey) isComplete() bool {
+	return len(k.pieces) > 0 && len(k.open) == 0 && lists.Every(k.pieces, (*piece).isBound)
+}
 
-	var plausible []rowKey
-	for _, candidate := range candidates {
-		key := lookUpKey(ctx, f, candidate)
-		if isPlausibleKey(f, key) {
-			plausible = append(plausible, key)
+// chooseKey returns the unique index that the pieces fill, or else the parts that name an entry.
+func (m *mapping) chooseKey() rowKey {
+	if m.table.isNew {
+		if m.As == Queue {
+			return rowKey{}
+		}
+		return rowKey{pieces: m.withRole(keyPart, entryPart, position), isUnique: true}
+	}
+
+	ids := m.identifyingParts()
+	known := lists.Filter(ids, (*piece).isBound)
+	unknown := lists.Filter(ids, func(p *piece) bool { return !p.isBound() })
+
+	// A filled index settles the key, unless another index may be waiting for an unknown part.
+	mayFillIndex := func(p *piece) bool { return slices.ContainsFunc(m.freeColumns(m.table.isIndexed), p.fits) }
+	if !slices.ContainsFunc(unknown, mayFillIndex) {
+		if m.findFilledIndex(known) != nil {
+			return rowKey{pieces: known, isUnique: true}
+		}
+		if index := m.findFilledIndex(m.bound()); index != nil {
+			return m.keyOf(index)
 		}
 	}
-	return lists.SortByRank(plausible, ranker.rank)
-}
-
-// offerUnambiguousKeys returns an option for each key that identifies one row. It fails, with a message for
-// the user, if the key that the user asked for doesn't.
-func offerUnambiguousKeys(ctx context.Context, f facts, keys []rowKey) ([]option[rowKey], error) {
-	var options []option[rowKey]
-	hasUsersKey := false
-	for _, key := range keys {
-		support := collectKeyEvidence(ctx, f, key, keys)
-		if ambiguity := explainAmbiguity(ctx, f, key); ambiguity != "" {
-			// The user's request can still be met by an earlier option, or by this key with its type column added.
-			hasSubstitute := hasUsersKey || lacksTypeColumn(f, key)
-			if support.isFromUser && !hasSubstitute {
-				return nil, fmt.Errorf("the key columns must identify one row, but %s", ambiguity)
-			}
-			continue
-		}
-
-		options = append(options, offerKey(f, key, support))
-		if support.isFromUser {
-			hasUsersKey = true
-		}
-	}
-	return options, nil
-}
-
-func offerKey(f facts, key rowKey, support evidence) option[rowKey] {
-	return option[rowKey]{value: key, evidence: support, when: key.describe(f.parts)}
-}
-
-// lacksTypeColumn reports whether the key has a column such as owner_id, but omits the table's owner_type.
-func lacksTypeColumn(f facts, key rowKey) bool { return findTypeColumn(f.table, key) != "" }
-
-// hasClueForFirstKey reports whether the first of the sorted options outranks all others, and nothing
-// suggests that it finds the wrong rows.
-func hasClueForFirstKey(ctx context.Context, f facts, options []option[rowKey], ranker keyRanker) bool {
-	best := lists.Best(options, func(o option[rowKey]) []int { return ranker.rank(o.value) })
-	if len(best) != 1 {
-		return false
-	}
-	key := options[0].value
-	return !mayPickWrongRow(f, key) && !mayHaveOtherOwner(ctx, f, key)
-}
-
-// mayHaveOtherOwner reports whether the key's IDs may refer to a different entity than its columns do.
-func mayHaveOtherOwner(ctx context.Context, f facts, key rowKey) bool {
-	return explainOtherOwner(ctx, f, key) != ""
-}
-
-// acceptOnlyUniqueKey handles an empty table, which has no rows to provide evidence. If only one option is a
-// sensible way to fill a unique index, it marks that option as the only answer.
-func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey]) {
-	// For a list or stream with --as queue, inserting every entry makes sense too, so no key is the only answer.
-	if f.queuesEvents() {
-		return
+	if len(ids) == 0 {
+		return m.chooseKeyWithoutIDs()
 	}
 
-	var sensible []*option[rowKey]
-	for i, o := range options {
-		// If the ID from Redis also fits another key, don't assume that it is the table's own ID.
-		guessesOwnID := o.value.hasOwnID(f.table) && len(options) > 1
-		if fillsIndexExactly(f, o.value) && !guessesOwnID {
-			sensible = append(sensible, &options[i])
-		}
-	}
-	if len(sensible) != 1 {
-		return
-	}
-
-	answer := sensible[0]
-	key := answer.value
-	if hasIDAfterOtherEntity(ctx, f, key) || lacksTypeColumn(f, key) || mayHaveOtherOwner(ctx, f, key) {
-		return
-	}
-	answer.isOnlyAnswer = true
-	answer.doubt = "" // a doubt would keep the option from being enabled
-}
-
-// fillsIndexExactly reports whether the key fills a unique index from Redis, with no column or part left over.
-func fillsIndexExactly(f facts, key rowKey) bool {
-	return f.table.hasExactIndex(key.columns) &&
-		lists.Every(key.columns, column.isFromRedis) &&
-		len(key.ignoredParts(f.parts)) == 0
-}
-
-// hasIDAfterOtherEntity reports whether the key uses one entity's numeric ID for another, as when the 7 in user:7
-// fills tenant_id. The known entities are "user" and the names of the tables.
-func hasIDAfterOtherEntity(ctx context.Context, f facts, key rowKey) bool {
-	// After an error, only "user" is recognized.
-	tables, _ := f.table.db.listTables(ctx)
-	entities := append(lists.Map(tables, singular), "user")
-
-	for _, c := range lists.Filter(key.columns, column.isNumericPart) {
-		word := singular(c.from.wordBefore)
-		isExpected := word == ownerOf(c.name) || word == lastOf(f.table.words)
-		if !isExpected && slices.Contains(entities, word) {
-			return true
-		}
-	}
-	return false
-}
-
-// offerKeysByValues offers the unique columns that already contain values from a queue's entries.
-func offerKeysByValues(ctx context.Context, f facts) []option[rowKey] {
-	keys := findKeysByValues(ctx, f)
-	var options []option[rowKey]
-	for _, key := range keys {
-		options = append(options, offerKey(f, key, evidence{hasClue: len(keys) == 1}))
-	}
-	return options
-}
-
-// offerNewRows adds the option of inserting every queue entry.
-func offerNewRows(f facts, options []option[rowKey]) []option[rowKey] {
-	// --as queue implies inserting, unless an entry may identify a row: either a key was found, or the members or
-	// fields have names such as 7:42.
-	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
-	isImpliedByFlag := len(options) == 0 && !mayBePairOfIDs
-	options = append(options, option[rowKey]{
-		evidence: evidence{hasClue: true, isFromUser: isImpliedByFlag},
-		when:     "insert each entry as a new row",
+	possible := lists.Filter(m.table.indexes, func(index []string) bool {
+		open := m.keyOf(index).open
+		return len(piecesIn(index, known)) == len(known) && len(open) >= len(unknown) &&
+			lists.Every(unknown, func(p *piece) bool { return slices.ContainsFunc(open, p.fits) })
 	})
-
-	// In a list or stream entry such as {"id":9,"post_id":7}, "id" usually identifies the event, not a row. If the
-	// likeliest key would find the row by it, offer inserting first.
-	likeliest := options[0].value
-	usesEventIDAsRowID := f.isSequence() && likeliest.hasOwnID(f.table) && !isReference(likeliest.columns[0].from.name)
-	if usesEventIDAsRowID {
-		slices.Reverse(options)
+	// A lone primary key is no evidence: the 7 in views:7 could be post_views.id or post_views.post_id.
+	if len(possible) == 1 && len(possible[0]) > 1 {
+		return m.keyOf(possible[0])
 	}
-	return options
+	return rowKey{pieces: ids}
+}
+
+// identifyingParts returns the parts that tell one entry from another. A JSON member has none, and neither does an
+// element of a list or stream, unless it is an ID to count.
+func (m *mapping) identifyingParts() []*piece {
+	isNamed := m.isWholeKey() || (m.each.isSet() && (!m.isSequence() || m.As == Increments))
+	if !isNamed {
+		return nil
+	}
+	return m.withRole(keyPart, entryPart)
+}
+
+// chooseKeyWithoutIDs returns the index for entries that have no name. A queue needs one only if every new row must
+// fill it.
+func (m *mapping) chooseKeyWithoutIDs() rowKey {
+	keys := lists.Map(m.table.indexes, m.keyOf)
+	if m.As == Queue {
+		keys = lists.Filter(keys, func(k rowKey) bool {
+			return lists.Every(k.open, func(c tableColumn) bool { return c.IsRequired })
+		})
+	}
+	if len(keys) == 0 {
+		return rowKey{}
+	}
+	return lists.SortByRank(keys, func(k rowKey) []int { return []int{len(k.pieces), k.width()} })[0]
+}
+
+// findFilledIndex returns the first unique index whose columns all have one of the pieces, or nil.
+func (m *mapping) findFilledIndex(pieces []*piece) []string {
+	for _, index := range m.table.indexes {
+		if len(piecesIn(index, pieces)) == len(index) {
+			return index
+		}
+	}
+	return nil
+}
+
+func (m *mapping) keyOf(index []string) rowKey {
+	open := lists.Filter(m.table.columnsOf(index), m.isFree)
+	return rowKey{pieces: piecesIn(index, m.bound()), open: open, isUnique: true}
+}
+
+// piecesIn returns those of the bound pieces whose column belongs to the index.
+func piecesIn(index []string, bound []*piece) []*piece {
+	return lists.Filter(bound, func(p *piece) bool { return slices.Contains(index, p.column.Name) })
+}
+
+// checkKey rejects a key that would write to the wrong rows, or to none.
+func (m *mapping) checkKey() error {
+	example := quote(m.redisKeys[0].Name)
+	if m.key.hasDuplicates && m.As == Queue {
+		m.key.pieces = nil // such a table takes a row per entry, which the user confirms
+		return nil
+	}
+	if m.key.hasDuplicates {
+		return refuse("several rows of %s have the same %s, so %s can't identify one row: "+
+			"name a placeholder after a unique column, or add a unique index on the columns that identify a row",
+			quote(m.TableName), m.key.quoteColumns(), example)
+	}
+	if m.table.isNew && m.key.width() == 0 && m.As != Queue {
+		return refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
+	}
+
+	for _, p := range m.key.pieces {
+		if p.isBound() && m.needsConversion(p, *p.column) {
+			return refuse("a copied Redis key must spell its ID exactly as the column %s does, but has %s: "+
+				"convert it in a mapping with sql (see %s)", quote(p.column.Name), quote(p.values[0]), sqlGuide)
+		}
+	}
+	return nil
+}
+
+func (k rowKey) quoteColumns() string {
+	return quoteAll(lists.Map(k.pieces, func(p *piece) string { return p.column.Name }))
+}
+
+// needsConversion reports whether a key column would reject a part for its spelling. If a mapping copies whole Redis
+// keys, and their names alone select the rows, each value must have one spelling, so that no two names share a row.
+func (m *mapping) needsConversion(p *piece, c tableColumn) bool {
+	isExact := !m.As.takes() && m.isWholeKey() && m.key.width() == len(m.keyPattern.Parts)
+	return isExact && p.role == keyPart && !p.isCanonicalIn(c)
+}
+
+func (p *piece) isCanonicalIn(c tableColumn) bool {
+	t := p.typeFor(c)
+	return t.Kind.CanBeKey() && p.mostly(func(v string) bool {
+		_, err := t.Key(v)
+		return err == nil
+	})
 }

@@ -1,237 +1,305 @@
 package draft
 
 import (
-	"context"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// This file proposes three settings: "write" (whether to insert rows), "missing" (whether to delete rows) and
-// "changed" (where to find dirty keys). An empty choice leaves its setting out of the file.
-//
-// The proposals rely on two inputs:
-//
-//   - f.As is the --as flag. With "increments" or "queue", the mapping consumes its entries (f.As.takes).
-//   - key.found and key.missing count the sampled IDs that have a row in the table, and those that have none.
-
-// The values of the setting write.
+// The values of the setting "write".
 const (
 	upsert = "upsert"
 	update = "update"
 	insert = "insert"
 )
 
-// proposeWrite decides whether to insert missing rows. The application may have deleted them, so inserting is
-// enabled only if the table is empty, the row key includes a date, or there is nothing to update.
-func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
-	// Without key columns, there is no row to look up, and every entry is appended to the table.
-	if key.appends() && f.As.takes() {
-		return only(insert, evidence{isFromUser: true}, "inserts one row per entry")
-	}
-	if f.table == nil { // the table doesn't exist yet
-		return choice[string]{}
-	}
+// fillForm returns the YAML, and an error that lists its questions.
+func (m *mapping) fillForm() (string, error) {
+	f := &form{width: m.Width}
+	f.set("mappings:", "")
+	f.set("  - keys: "+scalar(m.keyPattern.format(m.fieldsOf(keyPart))),
+		fmt.Sprintf("such as %s (%d sampled)", quote(m.redisKeys[0].Name), len(m.redisKeys)))
 
-	unmapped := f.table.freeColumns(key.columns, columns)
-	inserting := offerUpsert(ctx, f, key)
-	updating := offerUpdate(f, key, unmapped)
-	question := "should missing rows be inserted (" + describeMissingRows(key) + ")?"
+	f.indent = mappingIndent
+	m.printExcept(f)
+	m.printSource(f)
+	m.printTake(f)
+	m.printTable(f)
+	m.printWrite(f)
+	m.printMissing(f)
+	m.printKey(f)
+	m.printColumns(f)
+	m.printWarnings(f)
+	return f.String(), f.err()
+}
 
-	if len(columns) == 0 {
-		// If only an ID is mapped and the table has more columns, the user may yet pick one for the entry's value.
-		valueAwaitsColumn := len(key.columns) == 1 && len(unmapped) > 0
-		if valueAwaitsColumn {
-			return choice[string]{}
+func (m *mapping) fieldsOf(r role) []string {
+	return lists.Map(m.withRole(r), func(p *piece) string { return p.field })
+}
+
+// printExcept asks about Redis keys that match the pattern but would be parked, such as pv:total among days.
+func (m *mapping) printExcept(f *form) {
+	strays := slices.Clone(m.otherKeys)
+	for _, p := range m.withRole(keyPart) {
+		if !p.isBound() || !p.fits(*p.column) {
+			continue
 		}
-		// Only the row key is mapped, so there is nothing to update.
-		inserting.isOnlyAnswer = true
-		return choice[string]{options: []option[string]{inserting}, question: question}
+		for i, v := range p.values {
+			if _, err := p.convert(*p.column, v); err != nil {
+				strays = append(strays, m.redisKeys[i].Name)
+			}
+		}
+	}
+	strays = lists.Filter(lists.Distinct(strays), utf8.ValidString)
+	if len(strays) == 0 {
+		return
 	}
 
-	// A mirror needs a unique index on exactly its key columns. Without one, offer only to update.
-	if key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns) {
-		question += " To insert them, add a unique index on " + key.quoteNames() + " if its values must be unique anyway, " +
-			"and run init again. The build can block writes, so use CONCURRENTLY on PostgreSQL."
-		return choice[string]{options: []option[string]{updating}, question: question}
-	}
-
-	// A copied collection, such as cart:{user_id}, usually gains elements, even if all the sampled ones have rows.
-	copiesCollections := f.As == Copy && f.hasRowPerElement() && !f.keys.IsFixed()
-	if copiesCollections && len(key.columns) > 1 && !key.hasOwnID(f.table) {
-		updating.doubt = "new entries would be parked without inserts"
-		return either(inserting, updating, question)
-	}
-
-	// Offer both options, the likelier one first.
-	const minFoundPerMissing = equalByChance
-	fewMissing := key.found >= minFoundPerMissing*key.missing
-	if fewMissing || applicationInsertsRows(f, key, unmapped) {
-		return either(updating, inserting, question)
-	}
-	return either(inserting, updating, question)
-}
-
-// offerUpsert returns the option that inserts missing rows.
-func offerUpsert(ctx context.Context, f facts, key rowKey) option[string] {
-	o := option[string]{value: upsert, when: "inserts missing rows, even deleted ones; " + describeMissingRows(key)}
-	// A name such as views:{day}:{url} is evidence for inserting, because each new day needs new rows.
-	o.isFromName = !key.hasOwnID(f.table) && slices.ContainsFunc(key.columns, column.advancesWithTime)
-	// An empty table has no rows to update, so a user who chooses it is asking for inserts.
-	o.isFromUser = key.found == 0 && f.table.isEmpty(ctx)
-	return o
-}
-
-// advancesWithTime reports whether a key column holds a date or time.
-func (c column) advancesWithTime() bool {
-	if !c.isFromRedis() {
-		return c.isFromClock()
-	}
-	return c.from.isCalendar() || c.typ.Kind == value.Date || c.typ.Kind == value.Timestamp
-}
-
-func describeMissingRows(key rowKey) string {
-	if key.missing == 0 {
-		return "every sampled ID has a row"
-	}
-	return fmt.Sprintf("%d of %d sampled IDs have no row", key.missing, key.found+key.missing)
-}
-
-// offerUpdate returns the option that never inserts a row.
-func offerUpdate(f facts, key rowKey, unmapped []tableColumn) option[string] {
-	o := option[string]{value: update, when: "only updates existing rows; values without a row are parked"}
-
-	// The rows are evidence for updating if at least half of the sampled IDs have one. resolve tests
-	// agreeing > byChance, so subtracting 1 lets a tie pass, such as 5 found and 5 missing.
-	o.agreeing = key.found
-	o.byChance = max(0, key.missing-1)
-
-	if key.missing > 0 && !key.hasOwnID(f.table) && canSupplyWholeRow(f, unmapped) {
-		o.doubt = "your old job may insert them"
-	}
-	return o
-}
-
-// canSupplyWholeRow reports whether the data in Redis is enough for a new row. It is if the unmapped columns are
-// only times, numbers or, with take, the table's own ID.
-func canSupplyWholeRow(f facts, unmapped []tableColumn) bool {
-	return lists.Every(unmapped, func(c tableColumn) bool {
-		isNewID := f.As.takes() && f.table.isOwnID(c.Name)
-		return isTime(c) || isPlainNumber(c) || isNewID
+	patterns := lists.Map(strays, func(key string) string { return strconv.Quote(sample.GlobOf(key)) })
+	f.ask("except: "+blank, question{
+		text:    "Which Redis keys aren't rows? These have another type, or an ID that doesn't fit its column.",
+		choices: []choice{{answer: "[" + strings.Join(patterns, ", ") + "]"}},
 	})
 }
 
-// applicationInsertsRows guesses whether the application inserts the rows itself.
-func applicationInsertsRows(f facts, key rowKey, unmapped []tableColumn) bool {
-	isWholeRow := canSupplyWholeRow(f, unmapped)
-
-	// An application that knows a row's own ID has probably inserted the row, unless it queues whole new rows.
-	if key.hasOwnID(f.table) {
-		queuesNewRows := f.As == Queue && key.found == 0 && isWholeRow
-		return !queuesNewRows
+func (m *mapping) printSource(f *form) {
+	var alternative string
+	switch {
+	case m.isCount:
+	case m.isWholeHash():
+		alternative = "a row per hash; for a row per field, use --each '*'"
+	case m.source == rows.Set:
+		alternative = "a row per member; for the size, use --as totals"
+	}
+	f.set("source: "+m.source, alternative)
+	if m.isCount {
+		f.set("count: true", "writes the size of each Redis key")
+	} else if m.isQuoted {
+		f.set("quoted: true", "the application JSON-encodes its strings")
 	}
 
-	// Existing rows with columns that Redis can't supply must have come from elsewhere.
-	return key.found > 0 && !isWholeRow
-}
-
-// proposeDeletes decides whether to delete a row when its field, member or element is removed from Redis. That is
-// enabled only for a copy where Redis clearly holds all the data.
-func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
-	copiesElements := f.hasRowPerElement() && f.As == Copy
-	sharesRows := f.isOneOfSeveralMappings // the sample was split into several mappings, one per column
-	if !copiesElements || sharesRows {
-		return choice[string]{}
-	}
-	onlyUpdatesByID := len(key.columns) == 1 && write != upsert
-	if onlyUpdatesByID {
-		return choice[string]{}
-	}
-
-	keeping := option[string]{value: "keep", when: "rows are kept when entries are removed from Redis"}
-	// Deleting requires upsert, and a key column for every placeholder in the patterns.
-	canDelete := write == upsert && len(key.ignoredParts(f.parts)) == 0
-	if !canDelete {
-		// listNotes warns the user that removed entries keep their rows.
-		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when)
-	}
-	if f.expires() {
-		// Without evidence, the line is printed as a comment.
-		return only("delete", evidence{},
-			"the Redis keys have a TTL, so this would delete all of a key's rows when it expires")
-	}
-
-	deleting := offerDelete(ctx, f, key, columns)
-	return either(keeping, deleting, "should a row be deleted when its entry is removed from Redis?")
-}
-
-// offerDelete returns the option that deletes rows. It has a doubt if the table holds more than Redis does.
-func offerDelete(ctx context.Context, f facts, key rowKey, columns []column) option[string] {
-	o := option[string]{
-		value:    "delete",
-		evidence: evidence{isFromUser: true}, // --as copy asks for rows that follow Redis
-		when:     "Redis holds every entry: a row is DELETED when its entry is removed or expires",
-	}
-
-	var onlyInSQL []string
-	for _, c := range f.table.freeColumns(key.columns, columns) {
-		if isRowTimestamp(c) { // such as created_at
-			continue
+	var each []string
+	if m.each.isSet() {
+		setting := "name: "
+		if m.source == rows.List {
+			setting = "value: "
 		}
-		onlyInSQL = append(onlyInSQL, c.Name)
+		each = append(each, setting+scalar(m.each.format(m.fieldsOf(entryPart))))
+	}
+	if m.isJSON {
+		each = append(each, "value: json")
 	}
 
-	if len(onlyInSQL) > 0 {
-		o.doubt = "that would lose " + quoteAll(onlyInSQL) + ", which Redis doesn't store"
-	} else if f.table.hasMoreRows(ctx, key.columns, key.found) {
-		o.doubt = "some rows have no entry in the sample"
-	}
-	return o
-}
-
-// proposeChangedSet looks for a set in which the application records changed IDs, such as dirty_users. It never
-// enables one without asking, because the worker would remove IDs from it.
-func proposeChangedSet(f facts, sets []sample.Key) choice[string] {
-	hasOnePlaceholder := len(f.keys.Parts) == 1
-	hasRowPerFieldOrMember := f.names.isSet()
-	if f.As.takes() || !hasOnePlaceholder || hasRowPerFieldOrMember {
-		return choice[string]{}
-	}
-
-	expectedWords := append(f.keyWords(), "dirty")
-	var options []option[string]
-	for _, set := range sets {
-		if mayListSampledKeys(f, set) && hasAny(expectedWords, stems(set.Name)) {
-			options = append(options, option[string]{
-				value: scalar(set.Name),
-				when:  "only your old job reads this set: just the IDs in it are flushed, then REMOVED from it",
-			})
-		}
-	}
-	if len(options) == 0 {
-		return choice[string]{}
-	}
-
-	return choice[string]{
-		options: options,
-		question: "does the application track changed IDs in a set? " +
-			"If not, replace this setting with follow: true.",
+	switch {
+	case m.source == rows.List && m.As.takes():
+		f.ask("each: {"+strings.Join(append(each, "oldest: "+blank), ", ")+"}", question{
+			text:    "Which end of the list has the oldest entry?",
+			choices: []choice{{"left", "the application uses RPUSH"}, {"right", "the application uses LPUSH"}},
+		})
+	case len(each) > 0:
+		f.set("each: {"+strings.Join(each, ", ")+"}", "")
+	case m.source == rows.List:
+		f.set("each: true", "")
 	}
 }
 
-// mayListSampledKeys reports whether a set's members may refer to the mapping's Redis keys, either by name (user:7)
-// or by ID (7).
-func mayListSampledKeys(f facts, set sample.Key) bool {
-	for _, redisKey := range f.redisKeys {
-		// The pattern has one placeholder, so parts[0] is the ID. set.Pairs contains the sampled members.
-		parts, _ := f.keys.Match(redisKey.Name)
-		if slices.Contains(set.Pairs, redisKey.Name) || slices.Contains(set.Pairs, parts[0]) {
-			return true
+// printTake prints how the worker finds changes. It asks before it removes data that the application may read again.
+func (m *mapping) printTake(f *form) {
+	if !m.As.takes() {
+		if !m.keyPattern.IsFixed() {
+			f.set("follow: true", "detects changes; the data stays in Redis")
+		}
+		return
+	}
+
+	// The unmapped fields of a whole hash stay in Redis.
+	lost := lists.Filter(m.homeless(), func(p *piece) bool { return !p.isPart() && !m.isWholeHash() })
+	mayBeCache := m.As == Queue && m.source != rows.Stream && (m.source != rows.List || m.expires())
+	removes := []choice{{"true", "REMOVES entries from Redis as they are flushed"}}
+	switch {
+	case len(lost) > 0:
+		f.ask("take: "+blank, question{
+			text: "May the worker discard the data that fits no column? That is " + describeAll(lost) +
+				". If you need it, add a column. If the application reads entries back, use --as copy.",
+			choices: removes,
+		})
+	case mayBeCache:
+		f.ask("take: "+blank, question{
+			text:    "May the worker remove the entries? If they are a cache, or the application reads them back, use --as copy.",
+			choices: removes,
+		})
+	default:
+		f.set("take: true", "removes flushed values from Redis")
+	}
+
+	if m.As == Increments && m.source == rows.String && route.HasFrameworkPrefix(m.keyPattern.Pattern) {
+		f.ask("keep_keys: "+blank, question{
+			text:    "Does the application need its counters to exist?",
+			choices: []choice{{"true", "resets them to 0, as Django's cache.incr requires"}, {"false", "deletes them"}},
+		})
+	}
+	m.printGroup(f)
+}
+
+func (m *mapping) printGroup(f *form) {
+	switch {
+	case m.Group == noGroup:
+	case m.Group != "":
+		f.set("group: "+scalar(m.Group), "stop its consumers first")
+	case len(m.groups()) > 0:
+		f.ask("group: "+blank, question{
+			text: "Which consumer group has written the rows so far? The worker replaces it, and skips the entries " +
+				"that it acknowledged. If there is none, delete the line.",
+			choices: lists.Map(m.groups(), func(group string) choice { return choice{answer: scalar(group)} }),
+		})
+	}
+}
+
+func (m *mapping) printTable(f *form) {
+	f.set("table: "+scalar(m.TableName), "")
+	switch {
+	case m.similarTable != "":
+		f.ask("create: "+blank, question{
+			text: fmt.Sprintf("Do you want a new table? To use the existing table %s, run init again with --table %s.",
+				quote(m.similarTable), text.ShellWord(m.similarTable)),
+			choices: []choice{{answer: "true"}},
+		})
+	case m.table.isNew:
+		f.set("create: true", "")
+	}
+
+	isConfirmedByFlag := m.Column != "" && !m.expires()
+	if m.As == Copy && m.hasRows && m.hasValues() && !isConfirmedByFlag {
+		f.confirm("Does this data change only in Redis? If the Redis keys are a cache of the table, don't flush them: " +
+			"stale values would OVERWRITE edits made in SQL.")
+	}
+}
+
+// hasValues reports whether an entry has anything to write besides its key.
+func (m *mapping) hasValues() bool { return len(m.withRole(namedField, wholeValue, tally)) > 0 }
+
+// write returns the "write" setting, or blank.
+func (m *mapping) write() string {
+	switch {
+	case m.key.width() == 0 && m.As == Queue:
+		return insert
+	case m.table.isNew, !m.hasValues(), m.As.copies() && !m.hasRows:
+		return upsert
+	case m.belongsToExistingRow():
+		return update
+	}
+	return blank
+}
+
+// belongsToExistingRow reports whether a Redis key is named after a row that only the application can insert.
+func (m *mapping) belongsToExistingRow() bool {
+	if m.As == Queue || !m.isWholeKey() || !m.key.isComplete() || !m.table.isPrimaryKey(*m.key.pieces[0].column) {
+		return false
+	}
+	lacksText := slices.ContainsFunc(m.table.columns, func(c tableColumn) bool {
+		return c.IsRequired && c.Type.Kind == value.Text && m.isFree(c) && len(m.piecesFor(c)) == 0
+	})
+	updatesByID := m.Column != "" && m.hasRows && strings.EqualFold(m.table.primary[0], "id")
+	return lacksText || updatesByID
+}
+
+func (m *mapping) printWrite(f *form) {
+	const parks = "a value without a row is parked, unless you add no_row: drop"
+	switch m.write() {
+	case insert:
+		f.set("write: insert", "inserts one row per entry")
+	case upsert:
+		f.set("write: upsert", "inserts missing rows, even deleted ones")
+	case update:
+		f.set("write: update", parks)
+	default:
+		choices := []choice{{upsert, "yes, even a row that was deleted in SQL"}, {update, "no: " + parks}}
+		if m.As == Queue {
+			choices = append(choices, choice{insert, `never update; without "key", every entry is a new row`})
+		}
+		f.ask("write: "+blank, question{text: "Should the worker insert missing rows?", choices: choices})
+	}
+
+	hasFields := len(m.withRole(namedField)) > 0
+	isPartialUpdate := m.As.takes() && !m.isWholeHash() && m.write() != insert
+	if hasFields && (isPartialUpdate || (m.isWholeHash() && !m.As.takes())) {
+		f.set("absent: keep", "a missing field leaves its column unchanged; null clears it")
+	}
+}
+
+// printMissing says what happens to a row when its data disappears from Redis.
+func (m *mapping) printMissing(f *form) {
+	switch {
+	case m.As.takes() || m.source == rows.Stream:
+	case m.isCount && m.write() != upsert:
+		f.ask("missing: "+blank, question{
+			text: "What does it mean when a Redis key disappears?",
+			choices: []choice{
+				{"zero", "its last member was removed; needs write: update"},
+				{"keep", "it expired, so the row keeps its count"},
+			},
+		})
+	case !m.canDeleteEntries():
+		f.set("missing: keep", "a row stays when its data is removed from Redis")
+	case m.As == Copy && !m.hasRows && m.keyPattern.IsFixed() && !m.expires():
+		f.set("missing: delete", "a row is DELETED when its entry is removed from Redis")
+	default:
+		f.ask("missing: "+blank, question{
+			text:    "Should a row be deleted when its entry leaves Redis? Delete only if Redis holds every row.",
+			choices: []choice{{"keep", "no"}, {"delete", "yes, also when the Redis key expires; needs write: upsert"}},
+		})
+	}
+}
+
+// canDeleteEntries reports whether the name of a Redis key can select the rows of its entries.
+func (m *mapping) canDeleteEntries() bool {
+	selectsRows := func(p *piece) bool {
+		if !p.isBound() {
+			return len(m.key.open) > 0 || slices.Contains(m.key.pieces, p)
+		}
+		return slices.Contains(m.key.pieces, p) && p.isCanonicalIn(*p.column)
+	}
+	return !m.isWholeKey() && m.key.width() > len(m.keyPattern.Parts) && lists.Every(m.withRole(keyPart), selectsRows)
+}
+
+func (m *mapping) printWarnings(f *form) {
+	if m.strayKey != "" {
+		f.warn("keys such as %s are skipped, because a placeholder doesn't match a colon.", quote(m.strayKey))
+	}
+	if len(m.skippedNames) > 0 {
+		f.warn("entries such as %s are skipped. For those, run init again with another --each.", quote(m.skippedNames[0]))
+	}
+	if homeless := m.homeless(); len(homeless) > 0 {
+		f.warn("no column stores %s.", describeAll(homeless))
+	}
+	for _, p := range m.bound() {
+		if !p.fits(*p.column) {
+			f.warn("%s doesn't fit the column %s, so its entries would be parked.", p.describe(), quote(p.column.Name))
 		}
 	}
-	// A sample that reached its size limit may have missed the Redis keys that the set lists.
-	return len(f.redisKeys) == sample.MaxKeys
+
+	isLeftNull := func(c tableColumn) bool {
+		return !c.IsRequired && !c.HasDefault && !m.isKeyColumn(c) && !m.table.isPrimaryKey(c)
+	}
+	if leftNull := m.freeColumns(isLeftNull); len(leftNull) > 0 && m.write() != update {
+		f.warn("unless you map them, inserted rows have NULL in %s.", quoteAll(columnNames(leftNull)))
+	}
+
+	isArray := func(p *piece) bool { return len(p.values) > 0 && strings.HasPrefix(p.values[0], "[{") }
+	if slices.ContainsFunc(m.unbound(), isArray) {
+		f.comment("For a row per array element, see docs/reference/flush-file.md#one-row-per-json-element", "#")
+	}
+}
+
+func describeAll(pieces []*piece) string {
+	return strings.Join(lists.Map(pieces, (*piece).describe), ", ")
 }

@@ -9,118 +9,73 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A tableColumn is a column of an existing table.
 type tableColumn = dialect.OutlineColumn
 
-// anyKind is the kind of a table column that accepts any type.
-const anyKind value.Kind = 0
+// A table describes the target of a mapping.
+type table struct {
+	name    string
+	isNew   bool          // the file creates it, so it has no columns yet
+	columns []tableColumn // those that a mapping can use
+	primary []string      // the columns of the primary key
+	indexes [][]string    // the columns of each unique index, beginning with the primary key
+}
+
+func newTable(name string, outline *dialect.Outline) *table {
+	t := &table{name: name, primary: outline.Primary}
+	for _, c := range outline.Columns {
+		isPrimary := slices.Contains(t.primary, c.Name)
+		if c.Name == dialect.VersionColumn || dialect.CheckName("column", c.Name) != nil || (c.IsComputed && !isPrimary) {
+			continue
+		}
+		// SQLite allows NULL in a primary key, but generates a value only for a single integer column.
+		isGenerated := t.isPrimaryKey(c) && c.Type.Kind == value.Int64
+		if isPrimary && !isGenerated && !c.HasDefault {
+			c.IsRequired = true
+		}
+		t.columns = append(t.columns, c)
+	}
+
+	for _, index := range slices.Concat([][]string{outline.Primary}, outline.Unique) {
+		if len(index) > 0 && len(t.columnsOf(index)) == len(index) {
+			t.indexes = append(t.indexes, index)
+		}
+	}
+	return t
+}
+
+// words returns the stems of the table's name, without its schema.
+func (t *table) words() []string { return stems(t.name[strings.Index(t.name, ".")+1:]) }
+
+// named returns the column with exactly this name, or else the only one that differs just in case and separators. It
+// returns nil if there is none.
+func (t *table) named(name string) *tableColumn {
+	matches := t.columnsOf([]string{name})
+	if folded := foldName(name); len(matches) == 0 && folded != "" {
+		matches = lists.Filter(t.columns, func(c tableColumn) bool { return foldName(c.Name) == folded })
+	}
+	if len(matches) != 1 {
+		return nil
+	}
+	return &matches[0]
+}
+
+func (t *table) columnsOf(names []string) []tableColumn {
+	return lists.Filter(t.columns, func(c tableColumn) bool { return slices.Contains(names, c.Name) })
+}
+
+// isPrimaryKey reports whether the column is the whole primary key.
+func (t *table) isPrimaryKey(c tableColumn) bool { return slices.Equal(t.primary, []string{c.Name}) }
+
+// isUnique reports whether the column has a unique index of its own.
+func (t *table) isUnique(c tableColumn) bool {
+	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Equal(index, []string{c.Name}) })
+}
+
+// isIndexed reports whether the column belongs to any unique index.
+func (t *table) isIndexed(c tableColumn) bool {
+	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, c.Name) })
+}
 
 func columnNames(columns []tableColumn) []string {
 	return lists.Map(columns, func(c tableColumn) string { return c.Name })
-}
-
-// A table describes an existing table. The methods in this file use only its definition, and those in
-// table_rows.go query its rows.
-type table struct {
-	db      *Database
-	name    string
-	words   []string      // the stems in its name, without the schema
-	columns []tableColumn // all columns except the worker's version column
-	primary []string      // the columns of the primary key
-	indexes [][]string    // the columns of each unique index, including the primary key
-	isSlow  bool          // a search without an index has run out of time
-}
-
-// named returns the column with this exact name, or else those that differ only in naming style, as userId does
-// from user_id.
-func (t *table) named(name string) []tableColumn {
-	exact := lists.Filter(t.columns, func(c tableColumn) bool { return c.Name == name })
-	if len(exact) > 0 {
-		return exact
-	}
-
-	folded := foldName(name)
-	return lists.Filter(t.columns, func(c tableColumn) bool {
-		return folded != "" && foldName(c.Name) == folded
-	})
-}
-
-// declared returns the definition of a column, which must exist.
-func (t *table) declared(c column) tableColumn { return t.named(c.name)[0] }
-
-// needsArrayConversion reports whether a PostgreSQL array column would receive JSON, which requires custom SQL.
-func (t *table) needsArrayConversion(c column) bool {
-	return c.typ.Kind == value.JSON && strings.HasSuffix(t.declared(c).Declared, "[]")
-}
-
-// freeColumns returns the writable columns that aren't mapped yet.
-func (t *table) freeColumns(mapped ...[]column) []tableColumn {
-	allMapped := slices.Concat(mapped...)
-	return lists.Filter(t.columns, func(c tableColumn) bool {
-		return !hasColumn(allMapped, c.Name) && t.isWritable(c)
-	})
-}
-
-// isWritable reports whether a config file can name the column, and the database doesn't generate its values.
-func (t *table) isWritable(c tableColumn) bool {
-	hasValidName := dialect.CheckName("column", c.Name) == nil
-	return hasValidName && !c.IsComputed && !t.isAutoIncrement(c.Name)
-}
-
-// isOwnID reports whether a column is the table's surrogate primary key, as opposed to a natural or foreign key.
-func (t *table) isOwnID(name string) bool {
-	isPrimaryKey := len(t.primary) == 1 && t.primary[0] == name
-	if !isPrimaryKey {
-		return false
-	}
-
-	// post_id is the own ID of posts, but a foreign key in post_stats.
-	if isReference(name) {
-		return ownerOf(name) == lastOf(t.words)
-	}
-	if folded := foldName(name); folded == "id" || folded == "uuid" {
-		return true
-	}
-	return t.named(name)[0].Type.Kind.IsNumber()
-}
-
-// isAutoIncrement reports whether a column is the table's own ID and is generated by the database. It assumes
-// the latter of any numeric ID that an INSERT may omit.
-func (t *table) isAutoIncrement(name string) bool {
-	c := t.named(name)[0]
-	return t.isOwnID(name) && c.Type.Kind.IsNumber() && !c.IsRequired
-}
-
-// hasWord reports whether a word is "", in the name of the table, or the name of a column.
-func (t *table) hasWord(word string) bool {
-	return word == "" || slices.Contains(t.words, singular(word)) || closestTo(word, t.columns) != nil
-}
-
-// isInUniqueIndex reports whether a column is part of the primary key or another unique index.
-func (t *table) isInUniqueIndex(name string) bool {
-	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, name) })
-}
-
-// isUnique reports whether a key has all columns of a unique index.
-func (t *table) isUnique(key []column) bool {
-	for _, index := range t.indexes {
-		if keyCoversIndex(key, index) {
-			return true
-		}
-	}
-	return false
-}
-
-// hasExactIndex reports whether a unique index consists of exactly the key's columns.
-func (t *table) hasExactIndex(key []column) bool {
-	for _, index := range t.indexes {
-		if len(index) == len(key) && keyCoversIndex(key, index) {
-			return true
-		}
-	}
-	return false
-}
-
-func keyCoversIndex(key []column, index []string) bool {
-	return lists.Every(index, func(name string) bool { return hasColumn(key, name) })
 }

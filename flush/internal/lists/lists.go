@@ -14,21 +14,6 @@ func Map[From, To any](list []From, convert func(From) To) []To {
 	return converted
 }
 
-// Best returns the items with the highest rank.
-func Best[T any](items []T, rankOf func(T) []int) (best []T) {
-	var highest []int
-	for _, item := range items {
-		switch rank := rankOf(item); slices.Compare(rank, highest) {
-		case 1:
-			best = []T{item}
-			highest = rank
-		case 0:
-			best = append(best, item)
-		}
-	}
-	return best
-}
-
 // SortByRank puts the items with the highest rank first, and keeps the order of equal ones.
 func SortByRank[T any](items []T, rankOf func(T) []int) []T {
 	type ranked struct {

@@ -16,9 +16,3 @@ func TestMapKeepsTheOrderAndNil(t *testing.T) {
 	assert.True(t, lists.Map(nil, strconv.Itoa) == nil, "nil must stay nil")
 	assert.True(t, lists.Map([]int{}, strconv.Itoa) != nil, "an empty slice must not become nil")
 }
-
-func TestBestReturnsAllOfTheHighestRank(t *testing.T) {
-	ranks := map[string][]int{"a": {-2, 9}, "b": {-1, 1}, "c": {-1, 0}, "d": {-1, 1}}
-	got := lists.Best([]string{"a", "b", "c", "d"}, func(item string) []int { return ranks[item] })
-	assert.SliceEqual(t, got, []string{"b", "d"})
-}

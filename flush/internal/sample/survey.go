@@ -132,7 +132,7 @@ func (g Group) hasOneRowPerKey() bool {
 	case rows.String:
 		return true
 	case rows.Hash:
-		fieldsAreIDs := LiteralsAroundIDs(ListNames(g.Sample), IDOrWord) != nil
+		fieldsAreIDs := LiteralsAroundIDs(ListNames(g.Sample)) != nil
 		return !fieldsAreIDs
 	}
 	return false

@@ -19,8 +19,6 @@ type Lowering struct {
 	compared int // all rows whose stored number is positive
 	lowered  int // 5000 -> 4997 or 3
 	halved   int // 5000 -> 3
-	equal    int // 5000 -> 5000
-	raised   int // 5000 -> 5003
 
 	examples []string // the first few lowered rows
 }
@@ -55,20 +53,14 @@ func (l *Lowering) Compare(redisKey string, stored, sent any) {
 	}
 
 	l.compared++
-	switch {
-	case after > before:
-		l.raised++
-	case after == before && before > 1:
-		l.equal++
-	case isRoughlyAtLeast(after, before):
-		// Inconclusive: a rounding error, or a match such as 1 -> 1, where a delta often equals the total by chance.
-	default:
-		l.lowered++
-		if 2*after <= before {
-			l.halved++
-		}
-		l.addExample(redisKey, stored, sent)
+	if isRoughlyAtLeast(after, before) {
+		return
 	}
+	l.lowered++
+	if 2*after <= before {
+		l.halved++
+	}
+	l.addExample(redisKey, stored, sent)
 }
 
 // isRoughlyAtLeast reports whether a >= b, allowing for the relative error of a single-precision column.
@@ -84,30 +76,11 @@ func (l *Lowering) addExample(redisKey string, stored, sent any) {
 	}
 }
 
-// HasCompared reports whether Compare has counted at least one row.
-func (l *Lowering) HasCompared() bool { return l.compared > 0 }
-
-// IsAny reports whether a number would be lowered. l may be nil.
-func (l *Lowering) IsAny() bool { return l != nil && l.lowered > 0 }
-
 // IsMost reports whether more than half of the numbers would be lowered. l may be nil.
 func (l *Lowering) IsMost() bool { return l != nil && 2*l.lowered > l.compared }
 
 // IsSteep reports whether most of the lowered numbers would lose at least half of their value.
 func (l *Lowering) IsSteep() bool { return 2*l.halved > l.lowered }
-
-// AreMostEqual reports whether more than half of the new values equal the stored numbers, which suggests that Redis
-// holds running totals. l may be nil.
-func (l *Lowering) AreMostEqual() bool { return l != nil && 2*l.equal > l.compared }
-
-// CountIfAllAhead returns the number of compared rows if every one of them would increase, and otherwise 0. l may be
-// nil.
-func (l *Lowering) CountIfAllAhead() int {
-	if l == nil || l.raised < l.compared {
-		return 0
-	}
-	return l.raised
-}
 
 // String describes how many rows would decrease, with a few examples.
 func (l *Lowering) String() string {

@@ -28,28 +28,25 @@ const initHelp = `Generate a flush config file by sampling Redis and the databas
 Without --keys, init scans Redis for up to 10 seconds and lists the key patterns, each with
 its type, count, likely table and the command to run next.
 
-With --keys, it compares up to 100 Redis keys with the table and prints a config file. If the
-table doesn't exist, the file creates it. Choose --as by what your old flush job does:
+With --keys, it samples up to 100 Redis keys and prints a config file. If the table doesn't
+exist, the file creates it. Choose --as by what your old flush job does:
 
   increments  adds each count to a column, then removes it from Redis
-  totals      sets a column to a running total, and leaves the counter in Redis
+  totals      sets a column to a running total or a set's size, and leaves it in Redis
   queue       writes each entry to a row, then removes it from Redis
   copy        overwrites rows, and leaves the data in Redis
 
 Use increments only for deltas that the table doesn't include yet, and totals if the application
 reads the counts from Redis. Use queue only if it never reads an entry again, and copy only if
-the values change nowhere but in Redis.
+the values change nowhere but in Redis. A table that has rows requires --as.
 
-With copy, removing a field or member also deletes its row, unless the Redis keys have a TTL.
-init asks first if the table has data that Redis lacks. Without --as, the file removes nothing
-from Redis or the table, and init asks for --as if the numbers could be deltas.
+The file is a form. init fills in what follows from your flags, from equal names (viewCount
+matches view_count) and from unique indexes. Each open question is a FILL_IN placeholder, below
+a comment with the choices, and init exits with status 64. Answer them in the file, then preview
+the result with flush plan.
 
-A column is left unchanged unless you name it, its name matches one in Redis (view_count matches
-viewCount and views), its values match the sample, or there is only one harmless choice.
-
-When init needs a decision, it exits with status 64 and prints either commands to choose from
-or a file with FILL_IN placeholders. A complete file gets a dry run, with warnings and a row
-preview on standard error. The file never includes custom SQL or the database password.
+A file without questions gets a dry run, with warnings and a row preview on standard error.
+The file never includes custom SQL or the database password.
 
 In a pattern, * doesn't match a colon. To choose the key columns, replace every * with a
 placeholder named after its column, as in article:{slug}:views.`
@@ -82,9 +79,9 @@ func initCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&f.Table, "table", "", "table `NAME` (default: a new table named after the Redis keys)")
 	c.Flags().StringVar(&f.database, "database", "", "database `URL`; defaults to $"+cli.EnvDatabase)
 	c.Flags().StringVar(&f.job, "job", "", "job `NAME` (default: derived from the table and key pattern)")
-	c.Flags().StringVar(&f.Column, "column", "", "`NAME` of the column for the value or score (default: inferred)")
+	c.Flags().StringVar(&f.Column, "column", "", "`NAME` of the column for the value or score")
 	c.Flags().StringVar(&f.Group, "group", "", "`NAME` of the stream consumer group that your old job uses, or none")
-	c.Flags().StringVar(&f.Each, "each", "", "`PATTERN` for hash fields or members that hold IDs, such as '{user_id}::{post_id}'")
+	c.Flags().StringVar(&f.Each, "each", "", "`PATTERN` for fields, members or list elements that hold IDs, such as '{user_id}::{post_id}'")
 	return c
 }
 
@@ -242,8 +239,7 @@ var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
 // uncomment turns such comments into paragraphs that can be wrapped again. A command keeps its own line.
 var uncomment = strings.NewReplacer("\n    #     ", "\n    ", "\n    #   ", " ", "    # WARNING", "  WARNING")
 
-const notReady = `# NOT READY: replace each FILL_IN. The comments below it explain the options.
-# To leave a column unmapped, delete its line.
+const notReady = `# NOT READY: replace each FILL_IN. The comment above it lists the choices.
 `
 
 // draftInterval sets a longer interval for deltas, since applications count in Redis to reduce database writes.

@@ -172,32 +172,6 @@ func TestCommandsPointOutWrongDatabaseNumber(t *testing.T) {
 	run("plan", "/2").Assert(t, cli.ExitOK, "", "First check the Redis URL")
 }
 
-func TestInitDoesNotReinsertRows(t *testing.T) {
-	t.Parallel()
-	const tokens = "CREATE TABLE tokens (kind text, token text, uses integer, PRIMARY KEY (kind, token)); " +
-		"INSERT INTO tokens VALUES ('app', 'x', 5), ('web', 'y', 5)"
-	for _, tt := range []struct{ name, keys, want string }{
-		{name: "all rows exist", keys: "MSET uses:app:x 1 uses:web:y 1", want: "update"},
-		{name: "a row was deleted", keys: "MSET uses:app:x 1 uses:web:y 1 uses:app:z 1", want: "FILL_IN"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			fixture := application{tables: tokens, keys: tt.keys}.install(t, newSQLite(t))
-
-			result := fixture.runInit("--keys", "uses:{kind}:{token}", "--table", "tokens", "--as", "increments")
-
-			assert.Contains(t, result.Stdout, "\n    write: "+tt.want, result.Stderr)
-		})
-	}
-
-	t.Run("a copied collection", func(t *testing.T) {
-		fixture := application{tables: tokens, keys: "HSET uses:app x 5; HSET uses:web y 5"}.install(t, newSQLite(t))
-
-		result := fixture.runInit("--keys", "uses:{kind}", "--each", "{token}", "--table", "tokens", "--as", "copy")
-
-		result.Assert(t, cli.ExitUsage, "\n    write: FILL_IN", "")
-	})
-}
-
 // A job that first ran with a wrong URL halts once the URL is corrected, so the halt needs an option for that case.
 func TestHaltAfterCorrectingURL(t *testing.T) {
 	t.Parallel()

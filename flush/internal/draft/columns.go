@@ -1,0 +1,286 @@
+package draft
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// This file prints "key" and "columns". A line can lack its column, its value or its merge rule:
+//
+//	FILL_IN: {type: int64, field: ts}
+//	created_at: {type: timestamp, FILL_IN}
+//	likes: {type: int64, merge: FILL_IN}
+
+func (m *mapping) printKey(f *form) {
+	switch {
+	case m.key.hasDuplicates:
+		f.confirm("Should every entry become a new row? The IDs in Redis match several rows, so they can't update one.")
+	case m.key.isComplete() && !m.key.isUnique:
+		f.confirm(fmt.Sprintf("Does %s identify one row? No unique index guarantees that, "+
+			"and write: upsert may need one.", m.key.quoteColumns()))
+	case m.key.width() == 0 && m.As != Queue:
+		f.ask("key: "+blank, question{
+			text: "Which columns identify a row? The table has no unique index. Move their lines here from columns.",
+		})
+	}
+	if m.key.width() == 0 {
+		return
+	}
+
+	f.set("key:", "")
+	f.indent = columnIndent
+	for _, p := range m.key.pieces {
+		if p.isBound() {
+			m.printPiece(f, p, *p.column)
+		} else {
+			m.askForColumn(f, p, m.freeColumns(func(c tableColumn) bool { return m.suits(p, c) }))
+		}
+	}
+	for _, c := range m.key.open {
+		m.askForValue(f, c)
+	}
+	f.indent = mappingIndent
+}
+
+func (m *mapping) printColumns(f *form) {
+	lines := &form{width: f.width, indent: columnIndent, questions: f.questions}
+	for _, p := range m.bound() {
+		if !slices.Contains(m.key.pieces, p) {
+			m.printPiece(lines, p, *p.column)
+		}
+	}
+	for _, p := range m.unbound() {
+		if columns := m.columnsFor(p); len(columns) > 0 {
+			m.askForColumn(lines, p, columns)
+		}
+	}
+	for _, c := range m.freeColumns(m.isAskedForValue) {
+		if !m.isKeyColumn(c) {
+			m.askForValue(lines, c)
+		}
+	}
+
+	f.questions = lines.questions
+	switch {
+	case lines.Len() > 0:
+		f.set("columns:", "")
+		f.WriteString(lines.String())
+	case m.hasValues() && (m.isWholeKey() || m.key.width() == 0):
+		f.ask("columns: "+blank, question{
+			text: "Which column should get the data? None of the table's columns fits it. Add one, or check --table.",
+		})
+	}
+}
+
+func (m *mapping) isKeyColumn(c tableColumn) bool {
+	return slices.Contains(columnNames(m.key.open), c.Name)
+}
+
+// isAskedForValue reports whether a column without a piece gets a line, because the key or a new row needs it.
+func (m *mapping) isAskedForValue(c tableColumn) bool {
+	mayBecomeKey := slices.ContainsFunc(m.key.pieces, func(p *piece) bool {
+		return !p.isBound() && p.fits(c) && (m.table.isIndexed(c) || isID(c.Name))
+	})
+	return m.isKeyColumn(c) || (c.IsRequired && !mayBecomeKey && m.write() != update)
+}
+
+// piecesFor returns the unbound pieces that could fill a column.
+func (m *mapping) piecesFor(c tableColumn) []*piece {
+	return lists.Filter(m.unbound(), func(p *piece) bool {
+		if m.isKeyColumn(c) {
+			isCounter := p.role == tally || (p.role == wholeValue && m.As.counts())
+			return m.suits(p, c) && !isCounter
+		}
+		return m.suits(p, c) && !m.isForKey(p)
+	})
+}
+
+func (m *mapping) isForKey(p *piece) bool {
+	return slices.Contains(m.key.pieces, p) || (p.isPart() && slices.ContainsFunc(m.key.open, p.fits))
+}
+
+// columnsFor returns the choices for a piece outside the key. Columns that have a question of their own are left out.
+func (m *mapping) columnsFor(p *piece) []tableColumn {
+	if m.isForKey(p) || p.role == position {
+		return nil
+	}
+	return m.freeColumns(func(c tableColumn) bool {
+		// A queue that turns out to update rows needs the primary key.
+		mayBeID := m.write() == insert && p.role == namedField && p.kind != value.Bool
+		return m.suits(p, c) && !m.isAskedForValue(c) && (mayBeID || !m.table.isPrimaryKey(c))
+	})
+}
+
+// homeless returns the data that no answer can store.
+func (m *mapping) homeless() []*piece {
+	isOffered := func(p *piece) bool {
+		isValueFor := func(c tableColumn) bool { return m.isAskedForValue(c) && m.suits(p, c) }
+		return m.isForKey(p) || len(m.columnsFor(p)) > 0 || len(m.freeColumns(isValueFor)) > 0
+	}
+	return lists.Filter(m.unbound(), func(p *piece) bool {
+		isOptional := p.role == position || p.role == tally || p.field == "."
+		return !isOptional && !isOffered(p)
+	})
+}
+
+// printPiece prints the line that writes a piece to a column. questions are for a blank in the column's name.
+func (m *mapping) printPiece(f *form, p *piece, c tableColumn, questions ...question) {
+	t := p.typeFor(c)
+	settings := "type: " + scalar(t.String())
+	if p.field != c.Name {
+		settings += ", " + p.source()
+	}
+
+	if !slices.Contains(m.key.pieces, p) {
+		if t.Kind != value.Text && t.Kind != value.Bytes && slices.Contains(p.values, "") {
+			settings += ", empty: null"
+		}
+		if c.IsRequired && m.write() == insert {
+			settings += ", required: true" // lets a dry run see the entries that lack it
+		}
+		merge := m.merge(p, c)
+		if merge != "" {
+			settings += ", merge: " + merge
+		}
+		if merge == blank {
+			questions = append(questions, m.mergeQuestion(t.Kind))
+		}
+	}
+	f.ask(scalar(c.Name)+": {"+settings+"}", questions...)
+}
+
+// neverDecrease lists the counters for which merge: max loses nothing.
+var neverDecrease = []string{"views", "hits", "visits", "clicks", "downloads"}
+
+// merge returns the "merge" setting of a column outside the key, which may be blank or "".
+func (m *mapping) merge(p *piece, c tableColumn) string {
+	isNumber := p.typeFor(c).Kind.IsNumber()
+	switch {
+	case m.write() == insert || m.As.copies():
+		return ""
+	case m.As == Increments && isNumber && (p.role == wholeValue || p.role == tally):
+		return "add"
+	case m.As == Totals && isNumber && p.role == wholeValue && slices.Contains(neverDecrease, m.Column) && !m.isCount:
+		return "max"
+	case m.As == Queue && !isNumber:
+		return ""
+	}
+	return blank
+}
+
+func (m *mapping) mergeQuestion(kind value.Kind) question {
+	var choices []choice
+	if kind.IsNumber() && m.As.takes() {
+		choices = append(choices, choice{"add", "it is a delta"})
+	}
+	if kind.IsNumber() && !m.As.takes() {
+		choices = append(choices,
+			choice{"max", "it only grows, like views; decreases are ignored"},
+			choice{"replace", "it can decrease, like likes; a restart at 1 resets the row"})
+	} else {
+		choices = append(choices, choice{"replace", "the latest value wins"})
+		if value.Max.Accepts(kind) {
+			choices = append(choices, choice{"max", "the highest value wins"})
+		}
+		choices = append(choices, choice{"first", "the stored value stays, unless it is NULL"})
+	}
+	return question{text: "How should a value merge with the stored one?", choices: choices}
+}
+
+// askForColumn prints the line of a piece whose column the user chooses. It has the type of the first choice.
+func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
+	isInKey := slices.Contains(m.key.pieces, p)
+	columns = lists.SortByRank(columns, func(c tableColumn) []int { return rank(m.table.isIndexed(c) == isInKey) })
+
+	q := question{text: "Which column gets " + p.describe() + "? If none does, delete the line."}
+	unnamed := tableColumn{Name: blank}
+	if len(columns) > 0 {
+		unnamed.Type = columns[0].Type
+	} else {
+		q.text += " To split a name, use --each. To convert or look up an ID, see " + sqlGuide
+	}
+	for _, c := range columns {
+		notes := m.describeChoice(p, c, p.typeFor(unnamed))
+		q.choices = append(q.choices, choice{scalar(c.Name), strings.Join(notes, "; ")})
+	}
+	m.printPiece(f, p, unnamed, q)
+}
+
+// describeChoice says what else changes if a piece goes to a column, given the type that its line has.
+func (m *mapping) describeChoice(p *piece, c tableColumn, printed value.Type) (notes []string) {
+	t := p.typeFor(c)
+	if t != printed {
+		notes = append(notes, "with type: "+scalar(t.String()))
+	}
+	if p.role == entryPart && m.isEachSplit && len(m.each.Parts) == 1 && t.Kind == value.Text {
+		whole := m.each.Literals[0] + p.values[0] + m.each.Literals[1]
+		notes = append(notes, fmt.Sprintf(`if it stores all of %s, shorten the pattern in each to "{%s}"`, quote(whole), p.field))
+	}
+
+	switch {
+	case m.needsConversion(p, c):
+		notes = append(notes, "only sql can convert this format: see "+sqlGuide)
+	case slices.Contains(m.key.pieces, p) && m.key.width() == 1 && !m.table.isUnique(c):
+		notes = append(notes, "not unique: key must also have whatever else identifies a row")
+	case m.write() == insert && m.table.isPrimaryKey(c):
+		notes = append(notes, "to update that row: move the line to key, and set write: update")
+	}
+	return notes
+}
+
+// askForValue prints the line of a column that the key or a new row needs.
+func (m *mapping) askForValue(f *form, c tableColumn) {
+	t := cmp.Or(c.Type, textType)
+	pieces := m.piecesFor(c)
+	if len(pieces) > 0 {
+		t = pieces[0].typeFor(c)
+	}
+
+	updatesRows := !m.isKeyColumn(c) && m.write() != insert
+
+	var choices []choice
+	for _, p := range pieces {
+		answer := p.source()
+		if merge := m.merge(p, c); updatesRows && merge != "" {
+			answer += ", merge: " + merge
+		}
+		notes := slices.Insert(m.describeChoice(p, c, t), 0, p.describe())
+		choices = append(choices, choice{answer, strings.Join(notes, "; ")})
+	}
+
+	q := question{text: "Which value goes to the required column " + quote(c.Name) + "?"}
+	if m.isKeyColumn(c) {
+		q.text = "Which value identifies the row in " + quote(c.Name) + "?"
+	} else if m.write() == blank {
+		q.text += " With write: update, delete the line to leave it unchanged."
+	}
+
+	isTime := t.Kind == value.Timestamp || t.Kind == value.Date
+	hasSeveralRows := !m.keyPattern.IsFixed() || !m.isWholeKey()
+	switch {
+	case m.table.isUnique(c) && hasSeveralRows:
+		q.text += " Each row needs its own value. If Redis has none, give the column a default, or see " + sqlGuide
+	case isTime && updatesRows:
+		choices = append(choices,
+			choice{"default: now, merge: first", "the time when the row is inserted"},
+			choice{"default: now", "the time of every update"})
+	case isTime && m.As.takes():
+		choices = append(choices, choice{"default: now", "the time of the flush"})
+	case updatesRows: // a value that only a new row needs must not replace the stored one
+		choices = append(choices, choice{"constant: " + blank + ", merge: first", "the same value for every new row"})
+	default:
+		choices = append(choices, choice{"constant: " + blank, "the same value for every row"})
+	}
+	q.choices = choices
+
+	questions := []question{q}
+	if slices.ContainsFunc(choices, func(c choice) bool { return strings.HasSuffix(c.answer, "merge: "+blank) }) {
+		questions = append(questions, m.mergeQuestion(t.Kind))
+	}
+	f.ask(scalar(c.Name)+": {type: "+scalar(t.String())+", "+blank+"}", questions...)
+}
