@@ -51,7 +51,8 @@ func (e *Engine) Diagnose(ctx context.Context) ([]Finding, error) {
 	earlier := make(columnWriters)
 	for i, r := range e.job.Routes {
 		m := &e.cfg.Mappings[i]
-		findings = append(findings, m.findings(r, earlier)...)
+		hasUniqueKey := r.KeyedUpdate != nil && s.db.RowKeyOf(ctx, r) != nil
+		findings = append(findings, m.findings(r, earlier, hasUniqueKey)...)
 		earlier.add(m)
 	}
 

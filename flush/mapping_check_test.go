@@ -48,10 +48,16 @@ func TestNewRejectsTwoMappingsOfSameColumns(t *testing.T) {
 }
 
 func TestNoRowErrorSaysWhatSQLDoes(t *testing.T) {
-	m := sqlQueue("changes", updateItem)
-	m.NoRow = flush.NoRowPark
+	update := sqlQueue("changes", "UPDATE items SET n = n + 1 WHERE id = :id")
+	update.NoRow = flush.NoRowPark
+	assert.NoError(t, update.Check())
 
-	assert.ErrorContains(t, m.Check(), "violates a foreign key is parked, but one that matches no row is discarded")
+	update.NoRow = flush.NoRowDrop
+	assert.ErrorContains(t, update.Check(), "matches no row is discarded anyway, and one that violates a foreign key is parked")
+
+	deletion := sqlQueue("changes", "DELETE FROM items WHERE id = :id")
+	deletion.NoRow = flush.NoRowPark
+	assert.ErrorContains(t, deletion.Check(), "needs sql that begins with an UPDATE of one row")
 }
 
 func TestNewRejectsUnreachableMapping(t *testing.T) {

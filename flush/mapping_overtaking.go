@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
@@ -16,6 +17,7 @@ func setOvertaking(routes route.Routes, mappings []Mapping) {
 		if r.InsertsRows() {
 			r.TableUse = r.Table.Use()
 		}
+		r.KeyedUpdate = mappings[i].keyedUpdate()
 	}
 
 	for _, r := range routes {
@@ -38,16 +40,41 @@ func setOvertaking(routes route.Routes, mappings []Mapping) {
 	}
 }
 
-// describeOvertaking returns the finding for a mapping whose route r has MayOvertake.
-func (m *Mapping) describeOvertaking(r *route.Route) flushstate.Finding {
+// keyedUpdate returns the mapping's route.Route.KeyedUpdate. With a path, an entry has several rows.
+func (m *Mapping) keyedUpdate() *dialect.TableName {
+	update := dialect.FindTableUse(m.SQL, m.columnNames()).Update
+	if update == nil || m.each().Path != "" {
+		return nil
+	}
+	return &update.Table
+}
+
+// findOvertaken returns those of r.MayOvertake for which r doesn't wait by itself, as a keyed update does for its row.
+func findOvertaken(r *route.Route, hasUniqueKey bool) route.Routes {
+	if r.KeyedUpdate == nil || !hasUniqueKey {
+		return r.MayOvertake
+	}
+	otherTables := lists.Filter(r.TableUse.Needed, func(t dialect.TableName) bool { return t != *r.KeyedUpdate })
+	return r.MayOvertake.Filter(func(other *route.Route) bool {
+		return !r.AwaitsInsertsOf(other) || other.TableUse.InsertsAny(otherTables)
+	})
+}
+
+// describeOvertaking returns a finding if the mapping's route r can overtake another.
+func (m *Mapping) describeOvertaking(r *route.Route, hasUniqueKey bool) []flushstate.Finding {
+	overtaken := findOvertaken(r, hasUniqueKey)
+	if len(overtaken) == 0 {
+		return nil
+	}
+
 	// A mirror or a counter usually finds rows that the application has inserted, so it is no evidence of a mistake.
 	createsRows := func(other *route.Route) bool { return other.Take && !other.TableUse.Accumulates }
-	isWarning := slices.ContainsFunc(r.MayOvertake, createsRows)
-	names := strings.Join(r.MayOvertake.Names(), ", ")
+	isWarning := slices.ContainsFunc(overtaken, createsRows)
+	names := strings.Join(overtaken.Names(), ", ")
 
-	after := strings.Join(slices.Concat(m.After, r.MayOvertake.Names(), r.MayStrand.Names()), ", ")
+	after := strings.Join(slices.Concat(m.After, overtaken.Names(), r.MayStrand.Names()), ", ")
 	remedy := "set after: [" + after + "], which causes frequent scans, and lets entries expire while they wait"
-	for _, other := range r.MayOvertake {
+	for _, other := range overtaken {
 		if other.Reader() == r.Reader() {
 			remedy = "give " + other.Name + " its own Redis key, and " + remedy
 		} else if slices.Contains(other.After, r) {
@@ -56,10 +83,12 @@ func (m *Mapping) describeOvertaking(r *route.Route) flushstate.Finding {
 	}
 	losesRows := func(other *route.Route) bool { return other.TableUse.InsertsAny(r.TableUse.Deleted) }
 	switch {
-	case slices.ContainsFunc(r.MayOvertake, losesRows):
+	case slices.ContainsFunc(overtaken, losesRows):
 		remedy = "put both kinds of event into one list, or one hash field per row; or, if a deleted row is never inserted again, " + remedy
-	case r.TableUse.IsPlainUpdate:
-		remedy = "replace sql with write: update, which waits for the row; or " + remedy
+	case r.KeyedUpdate != nil && !hasUniqueKey:
+		remedy = "name the row by a unique key, so that the update waits for it; or " + remedy
+	case r.KeyedUpdate != nil && !r.ParksWithoutRow && len(r.TableUse.Needed) == 1 && !overtaken.Takes():
+		remedy = "set no_row: park, which waits for the row, and parks the entry if it stays missing; or " + remedy
 	}
 	if isWarning {
 		remedy += "; if your application inserts the rows first, run doctor with --ignore " +
@@ -68,11 +97,11 @@ func (m *Mapping) describeOvertaking(r *route.Route) flushstate.Finding {
 		remedy = "unless your application inserts the rows first, " + remedy
 	}
 
-	return flushstate.Finding{
+	return []flushstate.Finding{{
 		Code:        flushstate.CodeOrder,
 		IsWarning:   isWarning,
 		Problem:     "its sql can run before " + names + " has inserted the row that it needs",
 		Consequence: "the entry is consumed without seeing that row",
 		Remedy:      remedy,
-	}
+	}}
 }

@@ -1,6 +1,7 @@
 package flush_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,9 +13,10 @@ import (
 
 func TestOvertakingIsReported(t *testing.T) {
 	const (
-		update  = "UPDATE items SET n = n + 1 WHERE id = :id"
-		warning = "--ignore order:changes"
-		note    = "unless your application inserts the rows first"
+		update      = "UPDATE items SET n = n + 1 WHERE id = :id"
+		rangeUpdate = "UPDATE items SET n = n + 1 WHERE id <= :id"
+		warning     = "--ignore order:changes"
+		note        = "unless your application inserts the rows first"
 	)
 	id := flushtest.Columns("id int64")
 	mirror := flush.Mapping{Keys: "item:{id}", Table: "items", Key: id, Columns: flushtest.Columns("n int64")}
@@ -33,23 +35,28 @@ func TestOvertakingIsReported(t *testing.T) {
 		after    []string
 		want     []string // the parts of the finding, if there is one
 	}{
-		{name: "update", inserter: newItems(), sql: update, want: []string{"write: update", "after: [items]", warning}},
+		{name: "keyed update", inserter: newItems(), sql: update},
+		{name: "conditional update", inserter: newItems(), sql: update + " AND n < 5"},
 		{
-			name: "conditional update", inserter: newItems(), sql: update + " AND n < 5",
+			name: "update of a range", inserter: newItems(), sql: rangeUpdate,
 			want: []string{"that row: set after: [items]", "frequent scans", "expire", warning},
+		},
+		{
+			name: "keyed update that reads the rows", inserter: newItems(),
+			sql: "UPDATE totals SET n = (SELECT count(*) FROM items) WHERE id = :id", want: []string{warning},
 		},
 		{
 			name: "delete", inserter: newItems(), sql: "DELETE FROM `items` WHERE id = :id",
 			want: []string{"that row: put both kinds of event into one list", warning},
 		},
-		{name: "after", inserter: newItems(), sql: update, after: []string{"items"}},
-		{name: "after another", inserter: newItems(), sql: update, after: []string{"other"}, want: []string{"after: [other, items]"}},
+		{name: "after", inserter: newItems(), sql: rangeUpdate, after: []string{"items"}},
+		{name: "after another", inserter: newItems(), sql: rangeUpdate, after: []string{"other"}, want: []string{"after: [other, items]"}},
 		{name: "reversed order", inserter: reversed, sql: update, want: []string{"remove after from items, and set", warning}},
 		{name: "delete, then insert", inserter: reversed, sql: "DELETE FROM items WHERE id = :id"},
 		{name: "MySQL comment", inserter: newItems(), sql: "DELETE FROM other WHERE id = :id # not JOIN items"},
-		{name: "mirror", inserter: mirror, sql: update, want: []string{note}},
-		{name: "counter", inserter: counter, sql: update, want: []string{note}},
-		{name: "counter in sql", inserter: sqlCounter, sql: update, want: []string{note}},
+		{name: "mirror", inserter: mirror, sql: update, want: []string{note, "set no_row: park"}},
+		{name: "counter", inserter: counter, sql: rangeUpdate, want: []string{note}},
+		{name: "counter in sql", inserter: sqlCounter, sql: rangeUpdate, want: []string{note}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -73,6 +80,7 @@ func TestOvertakingWithinOneHashIsReported(t *testing.T) {
 		mappings[i].Keys, mappings[i].Source, mappings[i].Each = "events", flush.Hashes, &flush.Each{Name: name}
 	}
 	mappings[0].After = nil
+	mappings[0].SQL = []string{"UPDATE items SET n = 1 WHERE id <= :id"}
 
 	assert.Contains(t, strings.Join(flush.FindingsOf(mappings, 0), "\n"), "give items its own Redis key, and set after")
 }
@@ -103,6 +111,23 @@ func TestAfterAdvisedForADeleteNamesTheUpdates(t *testing.T) {
 			mappings := []flush.Mapping{deletes, inserts, edits, sqlQueue("audit", "SELECT :id", "deletes")}
 
 			assert.Contains(t, strings.Join(flush.FindingsOf(mappings, 0), "\n"), "set after: "+tt.want)
+		})
+	}
+}
+
+func TestOvertakingIsDiagnosedUnlessTheKeyIsUnique(t *testing.T) {
+	t.Parallel()
+	for column, wantWarning := range map[string]bool{"id": false, "owner": true} {
+		t.Run(column, func(t *testing.T) {
+			changes := sqlQueue("changes", "UPDATE items SET n = 1 WHERE "+column+" = :id")
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), newItems(), changes)
+			env.Exec("CREATE TABLE items (id BIGINT PRIMARY KEY, owner BIGINT, n BIGINT)")
+
+			findings, err := env.NewEngine(env.Conn, nil).Diagnose(t.Context())
+
+			require.NoError(t, err)
+			hasWarning := slices.ContainsFunc(findings, func(f flush.Finding) bool { return f.Code == "order" && f.IsWarning })
+			assert.Equal(t, hasWarning, wantWarning, findings)
 		})
 	}
 }

@@ -56,6 +56,9 @@ func (b *Batch) decideDrops(allowance func(*route.Route) int) map[*route.Route]b
 		if r.DropsWithoutRow {
 			mayDrop[r] = b.HasFoundRow(r) || changeCounts[r] <= allowance(r)
 		}
+		if r.KeyedUpdate != nil {
+			mayDrop[r] = !r.ParksWithoutRow // its statements still run, so this only counts the miss
+		}
 	}
 	return mayDrop
 }
@@ -80,6 +83,14 @@ const NoRowAdvice = "check the mapping's table and key; if they are correct, ins
 
 // NoRowReason returns the reason for parking an update that found no row.
 func (c *Change) NoRowReason() *rows.BadValue {
+	if table := c.Route.KeyedUpdate; table != nil {
+		if !c.Route.ParksWithoutRow {
+			return ParkedParentReason("another mapping for the table " + table.Qualified())
+		}
+		const format = "the table %s lacks the row that the sql updates: insert the row and retry, " +
+			"or remove no_row to discard such values"
+		return &rows.BadValue{Reason: fmt.Sprintf(format, table.Qualified())}
+	}
 	if c.Route.DropsWithoutRow && c.MissingRow == RowMayBeParked {
 		return ParkedParentReason("another mapping for the table " + c.Route.Table.Name)
 	}

@@ -13,7 +13,7 @@ const (
 	Unchanged         // the table row already has these values
 	Waiting           // the worker retries it automatically
 	Parked            // it can't be written
-	Dropped           // by an operator, or by no_row: drop because its row or parent row is missing
+	Dropped           // by an operator, or because its row or parent row is missing
 
 	// AwaitsInsert is the TableResult of an update whose missing row may still be inserted. Its outcome is Waiting.
 	AwaitsInsert

@@ -33,6 +33,9 @@ type Taken struct {
 	// order of the mapping's entries doesn't matter.
 	RetriesWhileParked bool
 
+	// WaitsAlone means that a waiting entry holds up the newer ones for its Change.SharedRows, but not its list or stream.
+	WaitsAlone bool
+
 	// MergedRecord is the parked record that includes this entry, if the mapping's entries can be merged (CanSumEntries). For
 	// example, the increments 2 and 3 of one counter share a record with the value 5.
 	MergedRecord *dialect.ParkedEntry

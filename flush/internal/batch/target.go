@@ -3,8 +3,6 @@ package batch
 import (
 	"strings"
 	"unicode"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // Target identifies the table row that an entry changes. Entries with the same target must be written in order. If the
@@ -14,7 +12,7 @@ func (c *Change) Target() string {
 	switch {
 	case c.Route.NamesOneRow():
 		for _, cell := range c.PrimaryKey() {
-			parts = append(parts, FoldKey(value.PlainText(cell)))
+			parts = append(parts, FoldCell(cell))
 		}
 	case c.IsInSequence():
 		parts = append(parts, c.Mark.Key)

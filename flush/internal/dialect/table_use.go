@@ -11,6 +11,9 @@ import (
 // A TableUse says how a mapping appears to use its tables.
 type TableUse = usersql.TableUse
 
+// A TableName is the unquoted name of a table in a mapping's statements.
+type TableName = usersql.TableName
+
 // FindTableUse analyzes a mapping's statements, whose parameters are names. The database is unknown, so it uses the
 // syntax that yields the fewest tokens, and has therefore recognized the most quotes and comments.
 func FindTableUse(texts, names []string) TableUse {

@@ -77,6 +77,7 @@ type Statements struct {
 	params []Column
 	parsed []*usersql.Statement
 	bound  atomic.Pointer[timedBinding]
+	rowKey atomic.Pointer[timedRowKey]
 
 	hasPassedPolicies atomic.Bool // the last Run wasn't stopped by row-level security
 }
@@ -86,6 +87,7 @@ type Statements struct {
 type binding interface {
 	probe(ctx context.Context, q preparer, i int) error // checks statement i without running it
 	run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error
+	narrow(ctx context.Context, search *missingRowSearch) error // removes the keys whose rows exist
 }
 
 // A timedBinding is a cached binding. It expires after maxPlanAge, because the schema may have changed.
@@ -105,6 +107,9 @@ func (db *DB) ParseStatements(texts []string, params []Column) (*Statements, err
 
 // Probe returns why the database would reject a statement whatever its values are. It runs none of them.
 func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
+	if cached := s.rowKey.Load(); cached != nil {
+		s.rowKey.Store(&timedRowKey{key: cached.key}) // expire it, because a probe often follows a migration
+	}
 	return s.db.WithSettings(ctx, pool, func(q Queryer) error {
 		session := q.(preparer) // the pool, or a transaction of it
 		b, err := s.bind(ctx, session)
@@ -310,15 +315,18 @@ func (r *statementRun) execStatement(ctx context.Context, i int, _, args []any) 
 // appendArguments appends the row's value for each placeholder in the statement, encoded for the driver.
 func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row []any) []any {
 	for _, param := range stmt.Params {
-		v := row[param]
-		if n, ok := v.(uint64); ok && n <= math.MaxInt64 {
-			// A uint64 might be sent as text. It can also make the arithmetic unsigned, so that stock - :n fails if
-			// the result is negative.
-			v = int64(n)
-		}
-		args = append(args, r.encode(v))
+		args = append(args, r.encode(signedIfPossible(row[param])))
 	}
 	return args
+}
+
+// signedIfPossible converts a uint64, which might be sent as text. It can also make the arithmetic unsigned, so that
+// stock - :n fails if the result is negative.
+func signedIfPossible(v any) any {
+	if n, ok := v.(uint64); ok && n <= math.MaxInt64 {
+		return int64(n)
+	}
+	return v
 }
 
 var (

@@ -13,6 +13,7 @@ import (
 // Suppose that entry 1 sets user 7's name, and waits because the row is locked. Entry 2 for the same user is then
 // postponed too, unless entry 1 is in the same transaction. Other users are unaffected.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
+	l.order.addPostponed(changes)
 	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
 	if nothingWaits {
 		return changes
@@ -20,6 +21,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 
 	forTx := make([]batch.Change, 0, len(changes))
 	resolved := make(resolvedEntries)
+	admitted := make(map[int64]bool) // the entries of l.order that the transaction writes, parks or drops
 	inserts := make(insertCache)
 	for i := range changes {
 		change := &changes[i]
@@ -27,7 +29,12 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		// After a rollback, IfMissing may still be Waiting from the previous call. Restore the default.
 		change.IfMissing = b.MissingRowOutcome(change.Route)
 
-		if l.mustWait(b, change, resolved, now) {
+		mustWait := l.mustWait(b, change, resolved, now)
+		if !mustWait && change.IsForTable() && l.order.oldestAhead(change, admitted) != 0 {
+			change.Taken.WaitsAlone = true
+			mustWait = true
+		}
+		if mustWait {
 			if mustStore := l.Postpone(b, plan, change, now); mustStore {
 				// Postpone has redirected the change from its table to lockkeeper_parked.
 				forTx = append(forTx, *change)
@@ -36,6 +43,9 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		}
 
 		l.countIfResolved(change, resolved)
+		if l.order.has(change) && !isPostponed(change) {
+			admitted[change.Taken.ID] = true
+		}
 		if l.followsWaitingInsert(change, inserts, now) {
 			// An earlier change may yet insert the row, so the update waits if it finds none.
 			change.IfMissing = batch.Waiting
@@ -97,8 +107,7 @@ func (l *WaitList) isDue(change *batch.Change, now time.Time) bool {
 // countIfResolved counts an admitted change if it is a waiting entry that the transaction writes, parks or drops.
 func (l *WaitList) countIfResolved(change *batch.Change, resolved resolvedEntries) {
 	// An entry that was postponed before this call is only being stored, so it still holds up newer ones.
-	keepsWaiting := !change.IsForTable() && change.Outcome() == batch.Waiting
-	if !change.IsConsumed() || keepsWaiting {
+	if !change.IsConsumed() || isPostponed(change) {
 		return
 	}
 	if row, ok := l.byEntry[change.Taken.ID]; ok {
@@ -119,6 +128,7 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, no
 	if !isStoredAsBacklog {
 		// Have the transaction store the entry as waiting for a locked row, instead of writing it.
 		change.AwaitRow()
+		l.order.add(change.Taken.ID, change)
 		return true
 	}
 

@@ -30,7 +30,7 @@ func newFixture() *fixture {
 		now:   start,
 		route: &route.Route{Name: "orders", Table: table},
 		queue: retry.NewQueue(),
-		list:  retry.NewWaitList(),
+		list:  retry.NewWaitList(func(string) bool { return false }),
 		batch: batch.New(ledger.Page{}, nil),
 	}
 }

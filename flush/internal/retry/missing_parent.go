@@ -72,6 +72,9 @@ func (p *Plan) StaysParked(change *batch.Change) bool {
 	if !change.IsConsumed() || change.Route.DropsMissingParents || change.Route.DropsWithoutRow {
 		return false
 	}
+	if change.Route.KeyedUpdate != nil && !change.Route.ParksWithoutRow && change.RowKey != nil {
+		return false // it would be dropped, although its insert may still be parked
+	}
 	reason := p.ReasonOf(change)
 	return reason == Rejected || reason == Requested
 }
@@ -156,7 +159,9 @@ func (l *WaitList) recordMissingParent(change *batch.Change) {
 		return
 	}
 	l.enqueue(change)
-	l.find(change).lacksParent = true
+	if holdsUpTarget(change) {
+		l.find(change).lacksParent = true
+	}
 }
 
 // scheduleForParent schedules another attempt for an entry that is already stored as backlog.

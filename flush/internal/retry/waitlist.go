@@ -17,6 +17,9 @@ type WaitList struct {
 	// byEntry finds the row that a consumed entry waits for, by the entry's ID.
 	byEntry map[int64]*waitingRow
 
+	// order has the waiting entries that hold up the newer ones for a shared row.
+	order rowOrder
+
 	// failed is the subset of rows that may not exist yet: their write, possibly an insert, failed on a lock or
 	// depends on another waiting row. An update that finds no row may have to wait for them.
 	failed map[*waitingRow]bool
@@ -40,9 +43,10 @@ type WaitList struct {
 	escalation lockEscalation
 }
 
-// NewWaitList returns an empty list.
-func NewWaitList() *WaitList {
+// NewWaitList returns an empty list. No entry waits for another mapping while isPaused returns true for that.
+func NewWaitList(isPaused func(mapping string) bool) *WaitList {
 	return &WaitList{
+		order:    newRowOrder(isPaused),
 		rows:     make(map[string]*waitingRow),
 		byEntry:  make(map[int64]*waitingRow),
 		failed:   make(map[*waitingRow]bool),
@@ -53,7 +57,9 @@ func NewWaitList() *WaitList {
 }
 
 // hasRows reports whether any row is waiting or has a rejected change.
-func (l *WaitList) hasRows() bool { return len(l.rows) > 0 || len(l.rejected) > 0 || l.HasChildren() }
+func (l *WaitList) hasRows() bool {
+	return len(l.rows) > 0 || len(l.order.entries) > 0 || len(l.rejected) > 0 || l.HasChildren()
+}
 
 func (l *WaitList) isRowWaiting(change *batch.Change) bool { return l.find(change) != nil }
 
@@ -87,6 +93,9 @@ func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 		}
 
 		if change.IsForTable() && change.TableResult == batch.AwaitsInsert {
+			if change.IsConsumed() && change.RowKey != nil {
+				change.Taken.WaitsAlone = true
+			}
 			l.recordMissingParent(change)
 		}
 
@@ -124,8 +133,12 @@ func (l *WaitList) recordFinished(change *batch.Change) {
 		// A statement got through, so the table as a whole isn't locked.
 		delete(l.tables, change.Route)
 	}
-	if l.hasRows() {
-		l.forgetChange(change)
+	if !l.hasRows() {
+		return
+	}
+	l.forgetChange(change)
+	if change.IsConsumed() {
+		l.order.remove(change.Taken.ID)
 	}
 }
 
@@ -136,9 +149,15 @@ func (l *WaitList) enqueue(change *batch.Change) {
 	// If the entry's increment was added to an older record, that record waits in its place.
 	if merged := change.Taken.MergedRecord; merged != nil && merged.ID != id {
 		l.dequeue(id)
+		l.order.remove(id)
 		id = merged.ID
 	}
 
+	l.order.add(id, change)
+	if !holdsUpTarget(change) {
+		l.dequeue(id)
+		return
+	}
 	row := l.findOrAdd(change)
 	if isNew := row.addEntry(id); isNew {
 		l.byEntry[id] = row
@@ -180,6 +199,7 @@ func (l *WaitList) ForgetEntries() {
 		row.entries = nil
 	}
 	clear(l.byEntry)
+	l.order.forget()
 }
 
 // ForgetAbandoned removes rows that have missed their retry many times over, because their Redis keys were deleted

@@ -179,7 +179,10 @@ func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 	if err != nil {
 		return err
 	}
-	return statements.Probe(ctx, s.DB)
+	if err := statements.Probe(ctx, s.DB); err != nil || !r.ParksWithoutRow {
+		return err
+	}
+	return statements.CheckRowKey(ctx, s.DB)
 }
 
 // CheckDeletes returns an error if two Redis keys can map to the same row, so that deleting it for one would affect

@@ -31,12 +31,14 @@ type transaction struct {
 	version       int64        // the version of the rows that it writes
 	skippedRowErr error        // a dialect.ErrSkipped to report after the commit
 	failedRoute   *route.Route // the mapping whose write failed, if any
+	withheld      withheldRows
 }
 
 // run is the body of the transaction, which sqlfence calls between BEGIN and its fencing check.
 func (t *transaction) run(ctx context.Context, tx *sql.Tx) error {
 	defer func() { t.ranUntil = time.Now() }()
 	t.tx = tx
+	t.withheld = make(withheldRows)
 	t.beganAt = time.Now()
 	if err := t.beginTurn(ctx); err != nil {
 		return err

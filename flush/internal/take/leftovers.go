@@ -2,11 +2,13 @@ package take
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
@@ -109,12 +111,15 @@ func (c *Consumer) holdBackUnwritable(
 		}
 
 		mapping := change.Route.Name
+		isBehindOther := slices.ContainsFunc(c.job.Routes, func(r *route.Route) bool {
+			return waiting.forRow[r.Name] && change.Route.SharesRowsWith(r)
+		})
 		switch {
 		case mayBeWritten:
 			change.ParkInDoubt(presence == flushstate.ProbablyWritten)
 		case !ready || waiting.forResume[mapping]:
 			change.AwaitMapping()
-		case waiting.forRow[mapping] && change.IsForTable():
+		case (waiting.forRow[mapping] || isBehindOther) && change.IsForTable():
 			// IsForTable excludes a change that is already being parked or dropped, which keeps that outcome.
 			change.AwaitRow()
 		}

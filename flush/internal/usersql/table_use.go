@@ -1,7 +1,6 @@
 package usersql
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -13,8 +12,8 @@ type TableUse struct {
 	Deleted     []TableName // those of Needed that they delete from
 	Accumulates bool        // an upsert combines a value with the stored one, as for a counter
 
-	// IsPlainUpdate is set for a single UPDATE that only sets or increments columns of the rows with a given key.
-	IsPlainUpdate bool
+	// Update is the filter of the first statement, if that is an UPDATE of a table into which no statement inserts.
+	Update *Filter
 
 	roles map[string]role // by parameter name
 }
@@ -44,7 +43,11 @@ func FindTableUse(statements []*Statement) TableUse {
 
 	use.Needed = slices.DeleteFunc(use.Needed, use.inserts)
 	use.Deleted = slices.DeleteFunc(use.Deleted, use.inserts)
-	use.IsPlainUpdate = len(statements) == 1 && plainUpdate.MatchString(statements[0].shape())
+	if len(statements) > 0 {
+		if update := statements[0].parseUpdate(); update != nil && !use.inserts(update.Table) {
+			use.Update = update
+		}
+	}
 	return use
 }
 
@@ -178,28 +181,4 @@ func (s *Statement) tableAfter(i int) (TableName, bool) {
 		}
 	}
 	return table, true
-}
-
-// plainUpdate matches the shape of a statement such as "UPDATE t SET a = :a, n = n + 1 WHERE id = :id".
-var plainUpdate = regexp.MustCompile(`^UPDATEn(\.n)?SET(,?n=(s\+)?[pc])+WHERE((AND)?n=p)+$`)
-
-// shape returns the statement without spaces. It has p for a parameter, c for a constant, and n for a name, or s if
-// that is the same as the name before its "=".
-func (s *Statement) shape() string {
-	var shape strings.Builder
-	for i, t := range s.Tokens {
-		switch {
-		case t.Kind == Param:
-			shape.WriteString("p")
-		case s.At(i-1).Is("=") && strings.EqualFold(t.Text, s.At(i-2).Text):
-			shape.WriteString("s")
-		case t.Kind == Sign || t.Is("UPDATE", "SET", "WHERE", "AND"):
-			shape.WriteString(strings.ToUpper(t.Text))
-		case t.IsName() && !t.Is("TRUE", "FALSE"):
-			shape.WriteString("n")
-		default:
-			shape.WriteString("c")
-		}
-	}
-	return shape.String()
 }

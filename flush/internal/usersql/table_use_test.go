@@ -51,18 +51,3 @@ func TestFindTableUse(t *testing.T) {
 		})
 	}
 }
-
-func TestPlainUpdates(t *testing.T) {
-	for sql, want := range map[string]bool{
-		"update a set n = :n, s = 'x' where id = :id":        true,
-		"UPDATE s.a SET n = n + 1 WHERE id = :id AND k = :n": true,
-		"UPDATE a SET n = m + 1 WHERE id = :id":              false,
-		"UPDATE a SET n = 1 WHERE id = :id AND s = 'new'":    false,
-		"UPDATE a SET n = :n WHERE id = :id AND n < :n":      false,
-		"UPDATE a SET n = lower(:n) WHERE id = :id":          false,
-		"UPDATE a SET n = :n WHERE id = :id; DELETE FROM b":  false,
-		"UPDATE a SET n = :n WHERE id IN (SELECT id FROM b)": false,
-	} {
-		t.Run(sql, func(t *testing.T) { assert.Equal(t, findTableUse(t, sql).IsPlainUpdate, want) })
-	}
-}

@@ -32,6 +32,9 @@ func (f *commitFilter) selectNew(changes []batch.Change) []batch.Change {
 	for i := range changes {
 		change := &changes[i]
 		outcome := change.Outcome()
+		if outcome == batch.Dropped && change.LacksRow() && change.Route.IsCustom() {
+			outcome = batch.Written // its statements have run, and may have changed other rows
+		}
 		if outcome != batch.Written && outcome != batch.Unchanged {
 			continue
 		}

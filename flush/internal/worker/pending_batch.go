@@ -34,6 +34,7 @@ type pendingBatch struct {
 	ignoresSizer bool
 
 	hasMarkedTwins bool // the write has marked other keys as dirty; see markTwins
+	delaysOutcome  bool // see the receipt
 	proxyRetries   int  // how often a write was repeated after a proxy's error, since the last one that committed
 
 	forParents *parents.Batch // set when the write begins

@@ -20,6 +20,7 @@ func (s *Session) recordAck(rcpt *receipt, ackErr error) {
 		return
 	}
 	s.total.Add(rcpt.stats)
+	s.delaysOutcome = s.delaysOutcome || rcpt.delaysOutcome
 	s.reporter.RecordBatch(rcpt.stats)
 	if s.trace.Wrote != nil {
 		s.trace.Wrote(rcpt.stats)

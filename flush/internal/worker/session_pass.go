@@ -51,14 +51,14 @@ func (s *Session) Pass(ctx context.Context) (Stats, error) {
 func (s *Session) passUntilSettled(ctx context.Context) (total Stats, err error) {
 	const maxPasses = 5
 	for pass := 1; ; pass++ {
-		s.parents.DelaysOutcome = false
+		s.delaysOutcome = false
 		stats, err := s.passUntilUnlocked(ctx)
 		total.Add(stats)
 		if err == nil && pass > 1 && s.passIsDue { // the pass has requeued the waiting marks
 			stats, err = s.passUntilUnlocked(ctx)
 			total.Add(stats)
 		}
-		if err != nil || !s.parents.DelaysOutcome || pass == maxPasses {
+		if err != nil || !s.delaysOutcome || pass == maxPasses {
 			return total, err
 		}
 		if err := backoff.Sleep(ctx, retry.MinDelay, nil); err != nil {

@@ -15,7 +15,7 @@ import (
 // few changes until it has found one row. That fact is also stored in Redis, for later workers.
 func (w *writer) recordFoundRows(ctx context.Context, b *batch.Batch) {
 	for r, changes := range batch.ByRoute(b.Committed) {
-		needsExistingRows := r.Table.Write == dialect.Update || r.DropsMissingParents
+		needsExistingRows := r.Table.Write == dialect.Update || r.DropsMissingParents || r.ParksWithoutRow
 		if !needsExistingRows {
 			continue
 		}

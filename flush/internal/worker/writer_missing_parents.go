@@ -236,6 +236,7 @@ func (w *writer) mayGetMissingRow(
 	switch {
 	case sink.LacksRow(txErr) && change.MissingRow == batch.RowMayArrive:
 		w.parents.ExpectRow(ctx, b.forParents, change)
+		b.delaysOutcome = true
 	case class == dialect.BadReference && !change.IsDelete && w.sink.SQL != nil:
 		ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		defer cancel()
@@ -243,7 +244,7 @@ func (w *writer) mayGetMissingRow(
 		if prospect, _ := w.parents.LookFor(ctx, b.forParents, change, unknown); prospect != batch.RowMayArrive {
 			return false
 		}
-		w.parents.DelaysOutcome = w.parents.DelaysOutcome || change.IsConsumed()
+		b.delaysOutcome = b.delaysOutcome || change.IsConsumed()
 	default:
 		return false
 	}

@@ -47,6 +47,7 @@ func (w *writer) recordOutcome(ctx context.Context, b *pendingBatch, change *bat
 	case batch.Waiting:
 		if change.TableResult == batch.AwaitsInsert {
 			w.parents.ExpectRow(ctx, b.forParents, change)
+			b.delaysOutcome = true
 		}
 		// Batch.RecordCommitted has already deferred a dirty key.
 		if change.IsConsumed() {

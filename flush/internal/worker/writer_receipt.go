@@ -23,6 +23,7 @@ func (w *writer) buildReceipt(ctx context.Context, b *pendingBatch) (*receipt, e
 		return nil, err
 	}
 
+	rcpt.delaysOutcome = b.delaysOutcome
 	rcpt.pager = b.Pager
 	rcpt.forgottenItems = b.ItemsToForget
 	rcpt.taken = b.taken

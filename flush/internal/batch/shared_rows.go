@@ -1,0 +1,78 @@
+package batch
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// Target keeps the entries of one mapping in order. This file names the rows for which the order also holds between
+// mappings, or between just some entries of a list.
+
+// FoldCell is FoldKey for a cell of any type.
+func FoldCell(cell any) string { return FoldKey(value.PlainText(cell)) }
+
+// UpdatedRow names the row of a change that has a RowKey.
+func (c *Change) UpdatedRow() string {
+	name := "update " + c.RowKey.Name
+	for _, part := range c.RowKey.Parts {
+		name += "\x00" + FoldCell(c.Cells[part.Param])
+	}
+	return name
+}
+
+// SharedRows names the rows whose consumed entries keep their order, whichever mapping they belong to.
+func (c *Change) SharedRows() (names []string) {
+	if !c.IsConsumed() {
+		return nil
+	}
+	if c.RowKey != nil {
+		names = append(names, c.UpdatedRow())
+	}
+	return names
+}
+
+// SplitAtReordering splits changes into parts that can each be written mapping by mapping. Otherwise, the entries A1, B2
+// and A3 for one shared row would be written as A1, A3, B2.
+func SplitAtReordering(changes []Change) (parts [][]Change) {
+	if !isInterleaved(changes) {
+		return [][]Change{changes}
+	}
+
+	start := 0
+	var routes route.Routes            // in the order in which the current part writes them
+	lastWriter := make(map[string]int) // an index in routes for each shared row
+	for i := range changes {
+		change := &changes[i]
+		if !change.IsForTable() {
+			continue
+		}
+		if !slices.Contains(routes, change.Route) {
+			routes = append(routes, change.Route)
+		}
+		turn := slices.Index(routes, change.Route)
+		names := change.SharedRows()
+		if slices.ContainsFunc(names, func(name string) bool { return lastWriter[name] > turn }) {
+			parts = append(parts, changes[start:i])
+			start, routes, turn = i, route.Routes{change.Route}, 0
+			clear(lastWriter)
+		}
+		for _, name := range names {
+			lastWriter[name] = turn
+		}
+	}
+	return append(parts, changes[start:])
+}
+
+// isInterleaved reports whether a mapping has changes before and after those of another.
+func isInterleaved(changes []Change) bool {
+	var seen route.Routes
+	for r := range ByRoute(changes) {
+		if slices.Contains(seen, r) {
+			return true
+		}
+		seen = append(seen, r)
+	}
+	return false
+}

@@ -1,0 +1,262 @@
+package worker_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+const (
+	createTickets = "CREATE TABLE tickets (id bigint PRIMARY KEY, state varchar(20), CHECK (state <> 'bad'))"
+	patchTicket   = "UPDATE tickets SET state = :state WHERE id = :id"
+	selectTickets = "SELECT id, state FROM tickets ORDER BY id"
+	countStored   = "SELECT count(*) FROM lockkeeper_parked"
+)
+
+// newTickets inserts a row for each element of the list "new".
+func newTickets() flush.Mapping {
+	return flush.Mapping{
+		Keys: "new", Source: flush.Lists, Each: &flush.Each{Value: "json", Oldest: flush.Left}, Take: true,
+		Table: "tickets", Write: flush.Insert, Columns: flushtest.Columns("state text", "id int64"),
+	}
+}
+
+// ticketQueue runs statements for each element of the list with the given name.
+func ticketQueue(name string, statements ...string) flush.Mapping {
+	return flush.Mapping{
+		Name: name, Keys: name, Source: flush.Lists, Each: &flush.Each{Value: "json", Oldest: flush.Left}, Take: true,
+		Values: flushtest.Columns("id int64", "state text"), SQL: statements,
+	}
+}
+
+func pushTicket(env *flushtest.Env, list string, id int, state string) {
+	env.Do("RPUSH", list, fmt.Sprintf(`{"id": %d, "state": %q}`, id, state))
+}
+
+func pauseMapping(env *flushtest.Env, name string) {
+	env.T.Helper()
+	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(env.T.Context(), flush.Pause{Table: name, Reason: "a migration"}))
+}
+
+func TestKeyedUpdateWaitsForPausedInsert(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new')")
+		pauseMapping(env, "tickets")
+		pushTicket(env, "new", 2, "new")
+		pushTicket(env, "patches", 2, "paid")
+		pushTicket(env, "patches", 1, "paid")
+		first := env.StartWorker("a", env.Sink, nil)
+		env.WaitForRows(selectTickets, "1 paid")
+		first.Stop()
+
+		env.StartWorker("b", env.Sink, nil)
+		pushTicket(env, "patches", 2, "shipped")
+		pushTicket(env, "patches", 1, "shipped")
+		env.WaitForRows(selectTickets, "1 shipped")
+		env.Resume("tickets")
+
+		env.WaitForRows(countStored, "0")
+		env.AssertRows(selectTickets, "1 shipped;2 shipped")
+	}, ticketQueue("patches", patchTicket), newTickets())
+}
+
+func TestKeyedUpdatesOfOneRowKeepTheirOrder(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	const appendState = "UPDATE tickets SET state = state || :state WHERE id = :id"
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ticketQueue("x", appendState), ticketQueue("y", appendState), newTickets())
+	env.Exec(createTickets)
+	pauseMapping(env, "tickets")
+	env.StartWorker("a", env.Sink, nil)
+	for i, list := range []string{"x", "y", "x"} {
+		pushTicket(env, list, 1, fmt.Sprint(i+1))
+		env.WaitForRows(countStored, fmt.Sprint(i+1))
+	}
+
+	env.Exec("INSERT INTO tickets VALUES (1, '')")
+	pushTicket(env, "y", 1, "4")
+
+	env.WaitForRows("SELECT length(state) FROM tickets", "4")
+	env.AssertRows(selectTickets, "1 1234")
+}
+
+func TestKeyedUpdateIsParkedOnlyWithItsOwnInsert(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Exec(createTickets, "CREATE TABLE history (id bigint)")
+		pushTicket(env, "new", 1, "bad")
+		env.Do("RPUSH", "new", `{"state": "new", "id": 2`, "not even JSON")
+		for id := 1; id <= 3; id++ {
+			pushTicket(env, "patches", id, "paid")
+		}
+
+		stats := env.RunPass()
+
+		env.AssertRows("SELECT id FROM history", "3")
+		assert.Equal(t, stats.Dropped, 1)
+		env.AssertDirtyAndParked(0, 5)
+
+		// A retry must not discard the patches while their inserts are still parked.
+		env.RetryEntries()
+		env.RunPass()
+		env.AssertRows(countStored, "5")
+		env.AssertPauses()
+	}, ticketQueue("patches", patchTicket, "INSERT INTO history VALUES (:id)"), newTickets())
+}
+
+func TestKeyedUpdateWaitsWhileItsInsertIsRetried(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE states (name text PRIMARY KEY)", "INSERT INTO states VALUES ('paid')",
+			"CREATE TABLE tickets (id bigint PRIMARY KEY, state text REFERENCES states)", "CREATE TABLE history (id bigint)")
+		env.StartWorker("a", env.Sink, nil)
+		pushTicket(env, "new", 1, "new")
+		pushTicket(env, "patches", 1, "paid")
+		pushTicket(env, "patches", 2, "paid")
+		env.WaitForRows("SELECT id FROM history", "2")
+
+		env.Exec("INSERT INTO states VALUES ('new')")
+
+		env.WaitForRows(selectTickets, "1 paid")
+	}, ticketQueue("patches", patchTicket, "INSERT INTO history VALUES (:id)"), newTickets())
+}
+
+func TestKeyedUpdateDoesNotKeepOrphansFromBeingDropped(t *testing.T) {
+	testcost.Long(t, "waits for all attempts")
+	t.Parallel()
+	inserts := newTickets()
+	inserts.NoRow = flush.NoRowDrop
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE states (name text PRIMARY KEY)",
+			"CREATE TABLE tickets (id bigint PRIMARY KEY, state text REFERENCES states)")
+		env.StartWorker("a", env.Sink, nil)
+		env.Do("RPUSH", "new", "an unrelated entry that is parked")
+		pushTicket(env, "new", 1, "deleted")
+		pushTicket(env, "patches", 1, "paid")
+		env.WaitForRows(countStored, "3")
+
+		env.WaitForRows(countStored, "1")
+	}, ticketQueue("patches", patchTicket), inserts)
+}
+
+func TestKeyedUpdateWaitsForScanWithoutStartingOne(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), slowPosts("post"),
+		ticketQueue("patches", "UPDATE post SET likes = length(:state) WHERE id = :id"))
+	env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint)")
+	startAndScan(env, "a")
+	env.WaitForStatus("both scans have ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 2 })
+	env.Do("HSET", "post:7", "likes", 1)
+	pushTicket(env, "patches", 7, "paid")
+	env.WaitForRows(countStored, "1")
+
+	time.Sleep(4 * time.Second) // a scan would begin after the second attempt
+	env.AssertReply("1", "EXISTS", "post:7")
+
+	env.WaitForScans()
+	env.WaitForRows("SELECT id, likes FROM post", "7 4")
+}
+
+func TestKeyedUpdateWithoutInserterIsNotLookedUp(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ticketQueue("patches", patchTicket))
+	env.Exec(createTickets)
+	pushTicket(env, "patches", 1, "paid")
+
+	stats := env.RunPass()
+
+	assert.Equal(t, stats.Taken, 1)
+	assert.Equal(t, stats.Dropped, 0)
+}
+
+// Each case has 300 entries for rows that exist, under two spellings, and one for a missing row.
+func TestNoRowParkParksOnlyUpdatesWithoutARow(t *testing.T) {
+	t.Parallel()
+	tests := []struct{ name, unique, where string }{
+		{name: "one column", unique: "state", where: "state = :state AND :id > 0"},
+		{name: "two columns", unique: "id, state", where: "t.state = :state AND :id = id"},
+		{name: "constant and function", unique: "id, state", where: "id = 1 AND state = lower(:state) AND :id > 0"},
+	}
+	caseInsensitive := map[sqlfence.Dialect]string{
+		sqlfence.SQLite: "varchar(20) COLLATE NOCASE", sqlfence.Postgres: "char(20)",
+		sqlfence.MariaDB: "varchar(20) COLLATE utf8mb4_general_ci", sqlfence.MySQL: "varchar(20) COLLATE utf8mb4_general_ci",
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			patches := ticketQueue("patches", "UPDATE tickets AS t SET n = n + 1 WHERE "+tt.where)
+			patches.NoRow = flush.NoRowPark
+			flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE tickets (id int, state " + caseInsensitive[env.Database.Kind] + ", n int, UNIQUE (" + tt.unique + "))")
+				otherSpelling := "S%d"
+				if env.Database.Kind == sqlfence.Postgres {
+					otherSpelling = "s%d " // char(n) ignores trailing spaces
+				}
+				if tt.name == "constant and function" {
+					otherSpelling = "S%d"
+				}
+				const rows = 150
+				for i := range rows {
+					env.Exec(fmt.Sprintf("INSERT INTO tickets VALUES (1, 's%d', 0)", i))
+					pushTicket(env, "patches", 1, fmt.Sprint("s", i))
+					pushTicket(env, "patches", 1, fmt.Sprintf(otherSpelling, i))
+				}
+				pushTicket(env, "patches", 1, "late")
+				env.Do("RPUSH", "patches", `{"id": 1, "state": null}`)
+
+				env.RunPass()
+
+				env.AssertRows("SELECT n, count(*) FROM tickets GROUP BY n", "2 150")
+				env.AssertDirtyAndParked(0, 1)
+
+				env.Exec("INSERT INTO tickets VALUES (1, 'late', 0)")
+				env.RetryEntries()
+				env.RunPass()
+				env.AssertRows("SELECT n FROM tickets WHERE state = 'late'", "1")
+			}, patches)
+		})
+	}
+}
+
+// InnoDB makes an UPDATE wait for an uncommitted insert, but not a plain SELECT.
+func TestNoRowParkWaitsForUncommittedRowOnMySQL(t *testing.T) {
+	testcost.Long(t, "waits for a lock")
+	t.Parallel()
+	patches := ticketQueue("patches", patchTicket)
+	patches.NoRow = flush.NoRowPark
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec(createTickets)
+		tx := env.HoldLocks("INSERT INTO tickets VALUES (1, 'new')")
+		env.StartWorker("a", env.Sink, nil)
+		pushTicket(env, "patches", 1, "paid")
+		env.WaitForRows(countStored, "1")
+
+		env.RequireNoError(tx.Commit())
+
+		env.WaitForRows(selectTickets, "1 paid")
+	}, patches)
+}
+
+func TestNoRowParkNeedsAUniqueKey(t *testing.T) {
+	t.Parallel()
+	patches := ticketQueue("patches", "UPDATE tickets SET id = :id WHERE state = :state")
+	patches.NoRow = flush.NoRowPark
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), patches)
+	env.Exec(createTickets)
+
+	assert.ErrorContains(t, env.Sink.CheckMappings(t.Context()), "doesn't name its row by a unique key")
+
+	env.Exec("CREATE UNIQUE INDEX by_state ON tickets (state)")
+	assert.NoError(t, env.Sink.CheckMappings(t.Context()))
+}
