@@ -7,7 +7,7 @@
 //
 //	speed        a mirror's rows per second, compared with a bulk write of the same rows
 //	produce      the cost of a write with and without marking its key as dirty
-//	take         counters and a queue, compared with an equivalent loop that isn't crash-safe
+//	take         counters and a queue, compared with an equivalent loop that isn't crash-safe, and with -baseline
 //	far          the same, with 2 ms of latency to Redis and the database
 //	pools        counters on a pool from sql.Open, compared with the binary's settings, locally and at 2 ms of latency
 //	orphans      counters and queues with 1% orphans, compared with clean data and with -baseline
@@ -49,7 +49,7 @@
 //	git worktree add ../old COMMIT && cp -r lab/flushbench ../old/lab && cp lab/rig/child.go ../old/lab/rig
 //	perl -pi -e 's,internal/test/,internal/,' ../old/lab/{flushbench,rig}/*.go  # only for 0.8 and earlier
 //	go build -C ../old/lab -o ../flushbench ./flushbench
-//	make bench-flush ARGS='-only orphans -baseline ../old/flushbench'
+//	make bench-flush ARGS='-only take,orphans -baseline ../old/flushbench'
 //
 // The command prints Markdown tables to standard output, ending with a summary of ratios and times. Progress goes to
 // standard error. It fails if any row is incorrect.

@@ -88,7 +88,7 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 3")
 	flag.IntVar(&o.batch, "batch", 0, "entries per transaction of the flush and of the loop; 0 means their defaults")
 	flag.StringVar(&o.profile, "profile", "", "write a CPU profile of each cell's last worker into this folder")
-	flag.StringVar(&o.baseline, "baseline", "", "a build of this program with another release, which the parts orphans and large also measure")
+	flag.StringVar(&o.baseline, "baseline", "", "a build of this program with another release, which the parts take, orphans and large also measure")
 	flag.Parse()
 	if err := run(ctx, os.Stdout, o); err != nil {
 		fmt.Fprintln(os.Stderr, "flushbench:", err)

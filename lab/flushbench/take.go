@@ -16,7 +16,30 @@ const aboutTheClock = "Each measurement has a new process and new tables. On bot
 func (b *bench) measureTakes(ctx context.Context) error {
 	b.section("Counters and queues against the loop", "The loop is not safe against a crash, and writes %s entries with one prepared statement. %s",
 		rig.Thousands(loopBatch(b.batch)), aboutTheClock)
-	return b.compareWithLoop(ctx, loopback, "counters and queues ÷ the loop")
+	if err := b.compareWithLoop(ctx, loopback, "counters and queues ÷ the loop"); err != nil || b.baseline == "" {
+		return err
+	}
+
+	return b.compareWithBaseline(ctx)
+}
+
+// compareWithBaseline prints a line for each database and layout, including sql, for which there is no loop.
+func (b *bench) compareWithBaseline(ctx context.Context) error {
+	b.section("Counters and queues against the baseline", "Entries per second, measured as above.")
+	b.head("llrrr", "database", "layout", "flush", "baseline", "flush ÷ baseline")
+	for _, db := range b.databases {
+		for _, u := range b.buffers(counterHash, counterKeys, visitQueue, hashWithSQL) {
+			all, err := b.inTurns(ctx, trial{buffer: u, db: db}, trial{buffer: u, db: db, program: b.baseline})
+			if err != nil {
+				return err
+			}
+
+			ratio := rig.FormatNumber(rig.Median(all[0].dividedBy(all[1], cell.perSecond)), 2)
+			b.row(db.String(), string(u.Layout), all[0].rate(), all[1].rate(), ratio)
+		}
+	}
+
+	return nil
 }
 
 // measureFarTakes does the same at a distance.

@@ -46,7 +46,8 @@
 // the end, each total must equal that count, and each queue must be complete and in order. The job must never halt.
 //
 // Two mappings update the rows that a third inserts, and wait for it with Mapping.After. Each row must get both updates
-// exactly once.
+// exactly once. Another queue updates inserted rows with a keyed UPDATE and without After, and must also keep the order
+// of each row's updates.
 //
 // # Change capture
 //

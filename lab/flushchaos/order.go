@@ -12,10 +12,14 @@ import (
 
 // Each ticket is opened in one list, and then changed once through another list, and once through a hash. An UPDATE
 // that overtakes the INSERT changes no row, so each row shows whether Mapping.After has kept the order.
+//
+// The same IDs also go to a list that inserts parcels, and twice to a list of their steps. Those updates have no After,
+// so they must wait because they name their row by a unique key. A row's steps record their order as digits.
 
 const (
 	createTickets = "CREATE TABLE tickets (id bigint, closed bigint DEFAULT 0, rated bigint DEFAULT 0)"
 	indexTickets  = "CREATE INDEX tickets_id ON tickets (id)" // not unique, which would hide a doubled entry
+	createParcels = "CREATE TABLE parcels (id bigint PRIMARY KEY, steps bigint DEFAULT 0)"
 )
 
 // ticketMappings lists the changes first, which makes them most likely to overtake.
@@ -24,7 +28,7 @@ func ticketMappings() []flush.Mapping {
 	after := []string{"tickets"}
 	return []flush.Mapping{
 		{
-			Name: "closed", Keys: "{{tickets}}:closed", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
+			Name: "closed", Keys: "{{tickets}}:closed", Source: flush.Lists, Each: &flush.Each{Value: "{id}", Oldest: flush.Left},
 			Take: true, After: after, Values: id, SQL: []string{"UPDATE tickets SET closed = closed + 1 WHERE id = :id"},
 		},
 		{
@@ -35,11 +39,22 @@ func ticketMappings() []flush.Mapping {
 			Table: "tickets", Keys: "{{tickets}}:opened", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
 			Take: true, Columns: id,
 		},
+		{
+			Name: "steps", Keys: "{{tickets}}:steps", Source: flush.Lists, Each: &flush.Each{Value: "{id}:{step}", Oldest: flush.Left},
+			Take: true, Values: []flush.Column{id[0], {Name: "step", Type: flush.Int64}},
+			SQL: []string{"UPDATE parcels SET steps = 10 * steps + :step WHERE id = :id"},
+		},
+		{
+			Table: "parcels", Keys: "{{tickets}}:parcels", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
+			Take: true, Write: flush.Insert, Key: id,
+		},
 	}
 }
 
 // ticketKeys share a hash slot, so that a failover loses all writes of a ticket or none. The first counts the tickets.
-var ticketKeys = []string{"{tickets}:count", "{tickets}:opened", "{tickets}:closed", "{tickets}:rated"}
+var ticketKeys = []string{
+	"{tickets}:count", "{tickets}:opened", "{tickets}:closed", "{tickets}:rated", "{tickets}:parcels", "{tickets}:steps",
+}
 
 var ticketScript = redis.NewScript(`
 for _ = 1, 4 do
@@ -47,6 +62,11 @@ for _ = 1, 4 do
   redis.call('RPUSH', KEYS[2], id)
   redis.call('RPUSH', KEYS[3], id)
   redis.call('HSET', KEYS[4], id, 1)
+  redis.call('RPUSH', KEYS[5], id)
+  redis.call('RPUSH', KEYS[6], id .. ':1')
+  if id > 100 then
+    redis.call('RPUSH', KEYS[6], id - 100 .. ':2')
+  end
 end
 return 0`)
 
@@ -80,6 +100,28 @@ func (r *takeRun) judgeTickets(ctx context.Context) error {
 				r.verdict.wrong("after: %s of ticket %d is %d, want 1", total, id, n)
 				break
 			}
+		}
+	}
+
+	return r.judgeParcels(ctx, count)
+}
+
+// judgeParcels checks that each parcel has got its steps once and in order. The second comes 100 parcels after the first.
+func (r *takeRun) judgeParcels(ctx context.Context, count int) error {
+	steps := make(map[string]int64)
+	if err := r.eachPair(ctx, "SELECT id, steps FROM parcels", func(id string, n int64) { steps[id] = n }); err != nil {
+		return err
+	}
+
+	for id := 1; id <= count; id++ {
+		want := int64(12)
+		if id > count-100 {
+			want = 1
+		}
+
+		if got := steps[strconv.Itoa(id)]; got != want {
+			r.verdict.wrong("keyed update: parcel %d has the steps %d, want %d", id, got, want)
+			break
 		}
 	}
 

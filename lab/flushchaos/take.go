@@ -104,7 +104,7 @@ func (r *takeRun) runTakes(ctx context.Context, variant database.Variant) (err e
 	return err
 }
 
-// createJob creates the application's tables, none of which has an index that would hide a doubled entry.
+// createJob creates the application's tables. Only parcels has an index that would hide a doubled insert.
 func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err error) {
 	serial, rows := "serial", "(1, 0)"
 	if r.db.Kind == sqlfence.SQLite {
@@ -119,7 +119,7 @@ func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err 
 		"CREATE TABLE views (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)", "INSERT INTO views (id, n) VALUES " + rows,
 		"CREATE TABLE hits (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)",
 		fmt.Sprintf("CREATE TABLE queue (id %s PRIMARY KEY, writer bigint, n bigint CHECK (n %% %d <> 0))", serial, refusedEvery),
-		createTickets, indexTickets,
+		createTickets, indexTickets, createParcels,
 	} {
 		if _, err := r.sql.ExecContext(ctx, statement); err != nil {
 			return err
