@@ -104,6 +104,9 @@ func (c *Change) hasMergeableCause() bool {
 		return false
 	case cause.Code == CodeProbablyWritten:
 		return false
+	case c.Taken.WaitsAlone:
+		// The older record would carry it past the entry that it waits for.
+		return false
 	case c.AwaitsParent():
 		// The attempts to find a parent are limited, and the entry would inherit the count of the older one.
 		return false

@@ -22,11 +22,26 @@ func (c *Change) UpdatedRow() string {
 	return name
 }
 
+// OpposedRows names the rows that an entry inserts and another mapping deletes, or the reverse.
+func (c *Change) OpposedRows() (names []string) {
+	for _, key := range c.Route.OpposedKeys {
+		name := key.Name
+		for _, cell := range key.Cells {
+			name += "\x00" + FoldCell(c.Cells[cell])
+		}
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // SharedRows names the rows whose consumed entries keep their order, whichever mapping they belong to.
 func (c *Change) SharedRows() (names []string) {
 	if !c.IsConsumed() {
 		return nil
 	}
+	names = c.OpposedRows()
 	if c.RowKey != nil {
 		names = append(names, c.UpdatedRow())
 	}

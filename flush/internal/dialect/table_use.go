@@ -14,6 +14,9 @@ type TableUse = usersql.TableUse
 // A TableName is the unquoted name of a table in a mapping's statements.
 type TableName = usersql.TableName
 
+// A Filter says which rows an UPDATE or a DELETE in those statements affects.
+type Filter = usersql.Filter
+
 // FindTableUse analyzes a mapping's statements, whose parameters are names. The database is unknown, so it uses the
 // syntax that yields the fewest tokens, and has therefore recognized the most quotes and comments.
 func FindTableUse(texts, names []string) TableUse {

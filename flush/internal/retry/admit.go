@@ -30,7 +30,8 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		change.IfMissing = b.MissingRowOutcome(change.Route)
 
 		mustWait := l.mustWait(b, change, resolved, now)
-		if !mustWait && change.IsForTable() && l.order.oldestAhead(change, admitted) != 0 {
+		keepsPlaceInList := mustWait && !change.Route.NamesOneRow()
+		if !keepsPlaceInList && change.IsForTable() && l.order.oldestAhead(change, admitted) != 0 {
 			change.Taken.WaitsAlone = true
 			mustWait = true
 		}
@@ -43,7 +44,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		}
 
 		l.countIfResolved(change, resolved)
-		if l.order.has(change) && !isPostponed(change) {
+		if l.order.has(change) && !staysAhead(change) {
 			admitted[change.Taken.ID] = true
 		}
 		if l.followsWaitingInsert(change, inserts, now) {

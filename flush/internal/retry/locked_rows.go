@@ -123,6 +123,9 @@ func (l *WaitList) rowToSplitOff(change *batch.Change) (row *waitingRow, ok bool
 	if !canSplitOff(change) {
 		return nil, false
 	}
+	if len(change.Route.Opposites) > 0 && !l.order.has(change) {
+		return nil, false // after ForgetEntries, only its place in the batch keeps its opposites behind it
+	}
 	row = l.find(change)
 	if row == nil || !row.hasConflicted() {
 		return nil, false

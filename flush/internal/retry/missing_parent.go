@@ -154,8 +154,9 @@ func (l *WaitList) recordMissingParent(change *batch.Change) {
 	change.Taken.MergedRecord = nil
 
 	if change.Route.IgnoresOrder {
-		// Later entries for the same row may overtake this one.
+		// Later entries for the same row may overtake this one, unless they undo it.
 		l.forgetChange(change)
+		l.order.add(change.Taken.ID, change)
 		return
 	}
 	l.enqueue(change)

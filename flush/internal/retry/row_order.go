@@ -1,7 +1,9 @@
 package retry
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -9,7 +11,8 @@ import (
 
 // A rowOrder keeps the consumed entries for a shared row (batch.Change.SharedRows) in order, without holding up their
 // lists. Suppose that the patch "paid" waits for the insert of order 7. The patch "shipped" must then wait behind it,
-// even if it comes from another mapping, but the patches of other orders needn't.
+// even if it comes from another mapping, but the patches of other orders needn't. Likewise, an unfollow waits
+// behind the follow of the same pair, whatever that is waiting for.
 //
 // An entry only waits for older ones, so these waits form no cycle.
 type rowOrder struct {
@@ -20,8 +23,10 @@ type rowOrder struct {
 
 // An orderedEntry is a waiting entry that newer ones must not overtake.
 type orderedEntry struct {
-	route *route.Route
-	rows  []string
+	route      *route.Route
+	rows       []string
+	waitsAlone bool      // otherwise, it only holds up the entries of opposite mappings
+	keptUntil  time.Time // set for a parked entry with automatic retries
 }
 
 func newRowOrder(isPaused func(mapping string) bool) rowOrder {
@@ -30,10 +35,13 @@ func newRowOrder(isPaused func(mapping string) bool) rowOrder {
 
 // add records that a consumed entry waits under the given ID.
 func (o *rowOrder) add(id int64, change *batch.Change) {
-	if _, isKnown := o.entries[id]; isKnown || !change.Taken.WaitsAlone {
+	entry := orderedEntry{route: change.Route, rows: change.OpposedRows(), waitsAlone: change.Taken.WaitsAlone}
+	if entry.waitsAlone {
+		entry.rows = change.SharedRows()
+	}
+	if len(entry.rows) == 0 || o.entries[id].waitsAlone {
 		return
 	}
-	entry := orderedEntry{route: change.Route, rows: change.SharedRows()}
 	o.entries[id] = entry
 	for _, name := range entry.rows {
 		if o.rows[name] == nil {
@@ -43,10 +51,19 @@ func (o *rowOrder) add(id int64, change *batch.Change) {
 	}
 }
 
-// addPostponed adds the entries that are about to be stored as waiting.
+// keepParked keeps a parked entry ahead until its next automatic retry, which would otherwise undo a newer entry.
+func (o *rowOrder) keepParked(change *batch.Change, now time.Time) {
+	id := change.Taken.ID
+	o.add(id, change)
+	entry := o.entries[id]
+	entry.keptUntil = now.Add(2 * maxDelay)
+	o.entries[id] = entry
+}
+
+// addPostponed adds the entries that are about to be stored for a retry.
 func (o *rowOrder) addPostponed(changes []batch.Change) {
 	for i := range changes {
-		if change := &changes[i]; change.IsConsumed() && isPostponed(change) {
+		if change := &changes[i]; change.IsConsumed() && staysAhead(change) {
 			o.add(change.Taken.ID, change)
 		}
 	}
@@ -54,6 +71,15 @@ func (o *rowOrder) addPostponed(changes []batch.Change) {
 
 func isPostponed(change *batch.Change) bool {
 	return !change.IsForTable() && change.Outcome() == batch.Waiting
+}
+
+// staysAhead reports whether a consumed entry is stored, and the worker will try it again.
+func staysAhead(change *batch.Change) bool { return isPostponed(change) || retriesWhileParked(change) }
+
+// retriesWhileParked is true for a parked entry with opposites and automatic retries. It excludes counters, whose
+// retries start over with each increment.
+func retriesWhileParked(change *batch.Change) bool {
+	return change.Taken.RetriesWhileParked && len(change.Route.Opposites) > 0 && !batch.CanSumEntries(change.Route)
 }
 
 func (o *rowOrder) has(change *batch.Change) bool {
@@ -71,10 +97,13 @@ func (o *rowOrder) remove(id int64) {
 	delete(o.entries, id)
 }
 
-// forget removes all entries.
-func (o *rowOrder) forget() {
-	clear(o.rows)
-	clear(o.entries)
+// forgetWaiting removes the entries that the consumer reloads from lockkeeper_parked, and any whose retry is overdue.
+func (o *rowOrder) forgetWaiting(now time.Time) {
+	for _, id := range slices.Sorted(maps.Keys(o.entries)) { // the oldest is the cheapest to remove
+		if o.entries[id].keptUntil.Before(now) {
+			o.remove(id)
+		}
+	}
 }
 
 // oldestAhead returns the ID of the oldest entry that a change must not overtake, or 0. It ignores the entries that are
@@ -84,8 +113,11 @@ func (o *rowOrder) oldestAhead(change *batch.Change, admitted map[int64]bool) in
 		return 0
 	}
 	isAhead := func(id int64) bool {
-		other := o.entries[id].route
-		return !admitted[id] && (other == change.Route || !o.isPaused(other.Name))
+		other := o.entries[id]
+		if admitted[id] || (!other.waitsAlone && !slices.Contains(change.Route.Opposites, other.route)) {
+			return false
+		}
+		return other.route == change.Route || !o.isPaused(other.route.Name)
 	}
 	for _, name := range change.SharedRows() {
 		row := o.rows[name]

@@ -101,7 +101,7 @@ func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 
 		isFinished := change.Outcome() != batch.Waiting
 		if isFinished {
-			l.recordFinished(change)
+			l.recordFinished(change, now)
 		} else {
 			l.recordWaiting(change)
 		}
@@ -128,7 +128,7 @@ func (l *WaitList) recordWaiting(change *batch.Change) {
 }
 
 // recordFinished discards the retry state that a finished change makes obsolete.
-func (l *WaitList) recordFinished(change *batch.Change) {
+func (l *WaitList) recordFinished(change *batch.Change, now time.Time) {
 	if change.IsForTable() {
 		// A statement got through, so the table as a whole isn't locked.
 		delete(l.tables, change.Route)
@@ -137,7 +137,11 @@ func (l *WaitList) recordFinished(change *batch.Change) {
 		return
 	}
 	l.forgetChange(change)
-	if change.IsConsumed() {
+	switch {
+	case !change.IsConsumed():
+	case retriesWhileParked(change):
+		l.order.keepParked(change, now)
+	default:
 		l.order.remove(change.Taken.ID)
 	}
 }
@@ -194,12 +198,12 @@ func (l *WaitList) removeIfUnused(row *waitingRow) {
 }
 
 // ForgetEntries forgets which consumed entries are waiting. The caller must retry all of them before any newer entry.
-func (l *WaitList) ForgetEntries() {
+func (l *WaitList) ForgetEntries(now time.Time) {
 	for _, row := range l.byEntry {
 		row.entries = nil
 	}
 	clear(l.byEntry)
-	l.order.forget()
+	l.order.forgetWaiting(now)
 }
 
 // ForgetAbandoned removes rows that have missed their retry many times over, because their Redis keys were deleted

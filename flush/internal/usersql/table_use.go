@@ -15,7 +15,10 @@ type TableUse struct {
 	// Update is the filter of the first statement, if that is an UPDATE of a table into which no statement inserts.
 	Update *Filter
 
-	roles map[string]role // by parameter name
+	Deletes []*Filter // those of the DELETE statements for the tables in Deleted
+
+	roles          map[string]role // by parameter name
+	insertedParams map[string]int  // by table and column
 }
 
 // A role says what the statements do with a parameter, and thus what happens if it is NULL.
@@ -35,14 +38,19 @@ func (use *TableUse) Coalesces(parameter string) bool { return use.roles[paramet
 
 // FindTableUse analyzes the statements of one mapping.
 func FindTableUse(statements []*Statement) TableUse {
-	use := TableUse{roles: make(map[string]role)}
+	use := TableUse{roles: make(map[string]role), insertedParams: make(map[string]int)}
 	for _, s := range statements {
 		use.add(s)
 		use.addRoles(s)
+		use.addInsertedParams(s)
+		if filter := s.parseDelete(); filter != nil {
+			use.Deletes = append(use.Deletes, filter)
+		}
 	}
 
 	use.Needed = slices.DeleteFunc(use.Needed, use.inserts)
 	use.Deleted = slices.DeleteFunc(use.Deleted, use.inserts)
+	use.Deletes = slices.DeleteFunc(use.Deletes, func(f *Filter) bool { return use.inserts(f.Table) })
 	if len(statements) > 0 {
 		if update := statements[0].parseUpdate(); update != nil && !use.inserts(update.Table) {
 			use.Update = update

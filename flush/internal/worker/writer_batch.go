@@ -33,7 +33,7 @@ func (w *writer) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, err
 
 	if b.taken.HasSynced {
 		// The consumer has reloaded the waiting entries, and retries them before any newer ones.
-		w.waiting.ForgetEntries()
+		w.waiting.ForgetEntries(time.Now())
 	}
 	b.taken.Retries.ReadAt = time.Now()
 	b.LimitDrops(w.dropsLeft)
