@@ -195,7 +195,9 @@ func (m *mapping) mergeQuestion(kind value.Kind) question {
 // askForColumn prints the line of a piece whose column the user chooses. It has the type of the first choice.
 func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
 	isInKey := slices.Contains(m.key.pieces, p)
-	columns = lists.SortByRank(columns, func(c tableColumn) []int { return rank(m.table.isIndexed(c) == isInKey) })
+	columns = lists.SortByRank(columns, func(c tableColumn) []int {
+		return rank(m.table.isIndexed(c) == isInKey, c.Type.Kind == value.Timestamp)
+	})
 
 	q := question{text: "Which column gets " + p.describe() + "? If none does, delete the line."}
 	unnamed := tableColumn{Name: blank}

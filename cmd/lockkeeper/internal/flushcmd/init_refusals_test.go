@@ -14,6 +14,7 @@ func TestInitPrintsNoFileIfAFlagMustChange(t *testing.T) {
 	fixture := application{
 		tables: articles + "; CREATE TABLE monthly (month date PRIMARY KEY, calls integer)",
 		keys: `RPUSH mails {"body":"x","properties":{"delivery_tag":"1"}}; SADD tags a; XADD events 1-1 title a; ` +
+			"XADD drained MAXLEN 0 1-1 title a; " +
 			"HSET article:7 title x likes 1; MSET calls:2026-03 5 title:7 x n:7:likes 1 n:7:view_count 2 shop_database_pv:7 1",
 	}.install(t, newSQLite(t))
 
@@ -25,6 +26,7 @@ func TestInitPrintsNoFileIfAFlagMustChange(t *testing.T) {
 		{name: "text as totals", args: "title:* --table articles --as totals", want: "needs numbers"},
 		{name: "unknown column", args: "title:* --table articles --column body --as copy", want: `"view_count"`},
 		{name: "column for several values", args: "article:* --table articles --column id --as totals", want: "single value"},
+		{name: "empty stream", args: "drained --table articles --as queue", want: "is empty"},
 		{name: "unknown group", args: "events --table articles --as queue --group g", want: "no consumer group"},
 		{name: "pattern for no member", args: "tags --each u:{id} --table articles --as copy", want: `such as "a"`},
 		{name: "wildcard for columns", args: "n:*:* --table articles --as increments", want: "once per column"},
