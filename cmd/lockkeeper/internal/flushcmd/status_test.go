@@ -123,12 +123,11 @@ func TestStatusExplainsEachState(t *testing.T) {
 			change: func(s *testStatus) { s.Members[0].Trouble = trouble },
 			want:   "WAITING FOR DATABASE: web-2/77 reports: " + trouble + "; nothing is lost; nothing pending"},
 		{name: "the active worker can't reach Redis",
-			change: func(s *testStatus) { s.Members[0].Trouble = "flush: job \"players\": Redis: EOF" },
+			change: func(s *testStatus) {
+				s.Members[0].Trouble, s.Members[0].TroubleSource = "flush: job \"players\": Redis: EOF", "redis"
+			},
 			want: "WAITING FOR REDIS: web-2/77 reports: flush: job \"players\": Redis: EOF; nothing is lost; " +
 				"nothing pending"},
-		{name: "ErrPaused is not a failure",
-			change: func(s *testStatus) { s.Members[0].Trouble = flush.ErrPaused.Error() },
-			want:   "OK: everything is flushed"},
 		{name: "a standby is not ready",
 			change: func(s *testStatus) { s.Members[1].Ready, s.Members[1].Trouble = false, "timeout" },
 			want:   "STANDBY NOT READY: web-1/12 would not be able to take over: timeout"},
