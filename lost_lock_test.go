@@ -91,6 +91,42 @@ func TestHoldersReleaseReopensLostLock(t *testing.T) {
 	}
 }
 
+// Redis's default settings save a snapshot only every few minutes, and the wait queue expires after one.
+func TestOldSnapshotKeepsLockClosedUntilRelease(t *testing.T) {
+	tests := []struct {
+		name         string
+		hasLock      bool
+		releaseAfter time.Duration
+	}{
+		{name: "the lock has expired", releaseAfter: time.Minute},
+		{name: "release before the next poll"},
+		{name: "release of a restored lock before the next poll", hasLock: true},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			withFakeClock(t, func(t *testing.T) {
+				const age = 2 * time.Minute
+				env := newLostLock(t, time.Hour)
+				advanceClock(age)
+
+				env.redis.Set(ordersCounterKey, env.lease.Fence().String(), lockkeeper.DefaultFenceTTL-age)
+				env.redis.Del(queueKey)
+				env.redis.Del("{lockkeeper:orders}:lk-places")
+				if !tt.hasLock {
+					env.redis.Del(ordersKey)
+				}
+				advanceClock(tt.releaseAfter)
+				requireWaiting(t, "the waiter", env.waiter)
+
+				_ = env.lease.Release(t.Context())
+				advanceClock(longestPoll)
+
+				requireAcquired(t, "the waiter", env.waiter)
+			})
+		})
+	}
+}
+
 func TestRetriedReleaseReopensLostLock(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		env := newLostLock(t, time.Hour)

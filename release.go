@@ -292,7 +292,8 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		got.err = r.combinedErr
 	} else {
 		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: r.usedFence()}
-		if !isFirst && !h.lock.sharing.isSharer { // Redis may have restarted, see newUndoLocked
+		isLongHold := r.began.Sub(r.lease.began) > lockproto.CounterRewriteInterval // a restored snapshot may have an old counter
+		if (!isFirst || isLongHold) && !h.lock.sharing.isSharer {                   // Redis may have restarted, see newUndoLocked
 			request.UsedFence = max(request.UsedFence, uint64(r.lease.Fence()))
 		}
 

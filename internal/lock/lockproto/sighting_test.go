@@ -17,6 +17,9 @@ const (
 	oldEntry = "1:4000:0:" // the queue entry of a poll that was long ago
 )
 
+// ageCounter leaves the counter with the TTL that it has in a snapshot from a minute ago.
+var ageCounter = []string{"EXPIRE", counterOfA, "3540"}
+
 // watch makes bob wait for the lock "a", and returns his next poll, which would close the lock for a day.
 func (rr *realRedis) watch(holder lockproto.Hold) lockproto.Acquire {
 	poll := lockproto.Acquire{Keys: mutex("a"), Owner: bob, TTL: hour, Position: onlyPosition}
@@ -51,6 +54,11 @@ func TestPollClosesLockOnlyWithProofOfLoss(t *testing.T) {
 			name:    "the lock has expired in the snapshot",
 			changes: commands{{"DEL", "a"}, {"HSET", waitersOfA, "bob.1", oldEntry}}, wantOwner: placeholder, wantHours: 24,
 		},
+		{
+			name:    "the lock and the queue have expired in the snapshot",
+			changes: commands{{"DEL", "a", waitersOfA}, ageCounter}, wantOwner: placeholder, wantHours: 24,
+		},
+		{name: "only the queue has expired in the snapshot", changes: commands{{"DEL", waitersOfA}, ageCounter}, wantOwner: "ann.1", wantHours: 24},
 		{name: "the snapshot lacks a renewal", changes: commands{{"HSET", waitersOfA, "bob.1", oldEntry}}, wantOwner: "ann.1", wantHours: 24},
 		{
 			name:    "another waiter has closed it for an earlier holder",
@@ -98,6 +106,7 @@ func TestReleaseBeforePollRemovesProofInSnapshot(t *testing.T) {
 	poll := s.watch(holder)
 	s.Do(t, "DEL", "a")
 	s.Do(t, "HSET", waitersOfA, "bob.1", oldEntry)
+	s.Do(t, ageCounter...)
 
 	reply := must(lockproto.ReadRelease(s.send(lockproto.Release{Keys: mutex("a"), Owner: ann, UsedFence: holder.Fence}.Encode(scripts))))
 

@@ -8,6 +8,8 @@
 --   * The counter is missing or below the holder's token. Polls keep it from expiring (see keepCounter).
 --   * The waiter's queue entry is older than its last poll. A missing entry proves nothing, because handoffs remove the
 --     entries of unresponsive waiters.
+--   * The counter expires sooner than it did after that poll. This detects a snapshot that is older than the waiter, or
+--     so old that the queue has expired in it.
 --
 -- Only 0.16 needs this: its release knows no placeholder, but deletes its owner's field in keys.waiters. Closing the lock
 -- therefore adds the fields OWNER and 'lost.OWNER'. If only the second is left, the holder has released the lock.
@@ -18,6 +20,7 @@
 --   ENTRY_EXPIRY   a lower bound for EXPIRES_AT in the caller's queue entry (see queue.lua)
 local function closeLostLock(keys, now, caller, sighting)
   local RESERVED_TOKENS = 65536 -- as in handoff.lua
+  local COUNTER_SLACK_MS = 15000 -- keepCounter's interval, plus more than the time from a poll to ENTRY_EXPIRY
   local seenDigits, closeMs, entryExpiry, seenOwner = string.match(sighting, '^(%d+):(%d+):(%d+):lk1:(.+):$')
   local seenFence = tonumber(seenDigits)
   local sawPlaceholder = string.sub(seenOwner, 1, 5) == 'lost.'
@@ -56,8 +59,10 @@ local function closeLostLock(keys, now, caller, sighting)
   local counter = readCounter(keys.counter)
   local expiresAt = string.match(readOrEmpty('HGET', keys.waiters, caller) or '', '^%d+')
   local isEntryOld = expiresAt and tonumber(expiresAt) < tonumber(entryExpiry)
+  local counterTtlMs = redis.call('PTTL', keys.counter)
+  local isCounterOld = counterTtlMs >= 0 and counterTtlMs < FENCE_TTL_MS - COUNTER_SLACK_MS - (now - entryExpiry) / 1000
   local isPlaceholder = owner and string.sub(owner, 1, 5) == 'lost.'
-  if counter >= seenFence and not isEntryOld and not isPlaceholder then
+  if counter >= seenFence and not isEntryOld and not isCounterOld and not isPlaceholder then
     return
   end
 

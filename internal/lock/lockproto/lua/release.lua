@@ -73,10 +73,11 @@ if not isHolder then
     -- include: queue.lua
     local RESERVED_TOKENS = 65536 -- as in handoff.lua
     local counter = readCounter(counterKey)
-    if counter < tonumber(usedFence) then
-      writeCounter(counterKey, tonumber(usedFence), now)
+    local wasLastHolder = not value and counter - usedFence < RESERVED_TOKENS
+    if wasLastHolder or counter < tonumber(usedFence) then
+      writeCounter(counterKey, math.max(counter, tonumber(usedFence)), now)
     end
-    if not value and counter - usedFence < RESERVED_TOKENS then -- there has been no later holder
+    if wasLastHolder then
       pcall(removeExpiredWaiters, {queue = queueKey, waiters = waitersKey}, now, 0, 128)
     end
   end
