@@ -106,7 +106,7 @@ func TestDoctorWarnsOfPercentThatBreaksCommand(t *testing.T) {
 		{name: "inside a substitution", command: `echo $(date +%F)`, isBroken: true},
 		{name: "inside quotes", command: `echo "100% done"`, isBroken: true},
 		{name: "escaped", command: `echo $(date +\%F)`},
-		{name: "standard input", command: `cat%it's done`},
+		{name: "standard input", command: `echo %it's done`, isBroken: true},
 		{name: "in a comment", command: `echo done # it's 100% safe`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -30,7 +30,7 @@ CRON_TZ=Europe/Berlin
 HOME=`+home+`
 SHELL=/bin/bash
 WHO="$USER "
-0 0 1 1 * cat > there; echo "$WHO$SHELL $USER ${BASH_VERSION:+bash}"; exit 3%one%two 50\%
+0 0 1 1 * echo 50\% > there; echo "$WHO$SHELL $USER ${BASH_VERSION:+bash}"; exit 3
 `)
 	run := func(verb string, more ...string) clitest.Result {
 		t.Helper()
@@ -43,7 +43,7 @@ WHO="$USER "
 	r.Assert(t, cli.ExitOK, "note: "+file+":1: no mail is sent to ann; ", "")
 	_, job, _ := strings.Cut(r.Stdout, "\n\n")
 	job, _, _ = strings.Cut(job, ":")
-	assertPrefix(t, job, "cat-")
+	assertPrefix(t, job, "echo-")
 	startHint := "start one: lockkeeper schedule run --crontab " + file + " --name ann --redis " + server.URL() + "\n"
 	run("trigger "+job).Assert(t, cli.ExitFailed, "", startHint)
 
@@ -57,7 +57,7 @@ WHO="$USER "
 	require.NoError(t, err)
 	output := "$USER /bin/bash " + me.Username + " bash\n" // cron doesn't expand the $USER in WHO
 	run("trigger "+job, "--wait").Assert(t, cli.ExitFailed, "", ": failed: exit code 3\n    "+output)
-	assert.Equal(t, clitest.ReadFile(t, filepath.Join(home, "there")), "one\ntwo 50%\n")
+	assert.Equal(t, clitest.ReadFile(t, filepath.Join(home, "there")), "50%\n")
 
 	run("history "+job).Assert(t, cli.ExitOK, " failed ", "")
 	resumeHint := "is paused until you run lockkeeper schedule resume " + job + " --crontab "
@@ -224,4 +224,20 @@ func TestCommentedOutCrontabSurvivesRestart(t *testing.T) {
 	reload(commentedOut+"# until Monday\n", "msg=reloaded schedule=nightly jobs=0")
 	reload(truncated, "reload failed")
 	reload(zone+first, "msg=reloaded schedule=nightly jobs=1")
+}
+
+func TestSchedulerRunsAllEntriesButTheOneWithABarePercent(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, quietJob)
+	file := clitest.WriteFile(t, "nightly.crontab", "CRON_TZ=UTC\n@yearly date +%s\n@yearly true\n")
+	f.waitForScheduler(clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", f.server.URL()))
+	s, err := config.ParseCrontab([]byte(clitest.ReadFile(t, file)), file, config.Crontab{Name: "nightly"})
+	require.NoError(t, err)
+
+	clitest.Run(t, "schedule", "check", "--crontab", file).Assert(t, cli.ExitUsage, "", ":2:15: an unescaped %")
+	f.scheduleWithoutFile("trigger --wait --crontab", file, s.Jobs[1].Name).Assert(t, cli.ExitOK, "", "")
+	redistest.WaitFor(t, "the health check fails, and names the line", func() bool {
+		r := f.scheduleWithoutFile("ls --check --crontab", file)
+		return r.Code == cli.ExitFailed && strings.Contains(r.Stdout, "no scheduler can run it: nightly.crontab:2: an unescaped %")
+	})
 }
