@@ -175,3 +175,26 @@ func TestCheckRejectsInvalidFormerName(t *testing.T) {
 		})
 	}
 }
+
+// No scheduler has ever had the former name as its own.
+func TestReservedFormerNameLinksTwoNames(t *testing.T) {
+	t.Parallel()
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		named := func(name string) Job {
+			job := Job{Name: name, FormerName: "old", ReserveFormerName: true, When: Every(time.Minute)}
+			return runs.track(name, job, time.Second)
+		}
+		a := startProcess(t, server, "a", noSkew, named("first"))
+		defer a.stop()
+		b := startProcess(t, server, "b", -time.Second, named("second"))
+		defer b.stop()
+
+		time.Sleep(150 * time.Second)
+		runs.assertNew(t, "first 1m0s@1m0s, first 2m0s@2m0s")
+
+		require.NoError(t, a.scheduler.Pause(t.Context(), "first", Pause{Reason: "audit"}))
+		time.Sleep(2 * time.Minute)
+		runs.assertNew(t, "")
+		assert.NotEqual(t, jobStatus(t, b.scheduler).Paused, nil)
+	})
+}

@@ -13,7 +13,7 @@ import (
 // exceptions here.
 func TestEditingAnyJobSettingIsDetected(t *testing.T) {
 	ignoredByReload := []string{"Run", "Able", "Ended", "Source"}
-	mayDifferBetweenHosts := append([]string{"FormerName", "DiscardOutput"}, ignoredByReload...)
+	mayDifferBetweenHosts := append([]string{"FormerName", "ReserveFormerName", "DiscardOutput"}, ignoredByReload...)
 	original := Job{
 		Name:      "report",
 		When:      Every(time.Minute),

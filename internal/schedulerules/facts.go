@@ -19,6 +19,9 @@ type JobFacts struct {
 	// IsRemoved reports whether an observer has found that no running scheduler has the job.
 	IsRemoved bool
 
+	// IsReserved reports whether all running schedulers have the job under another name, and only reserve this one.
+	IsReserved bool
+
 	// SucceededAt replaces the end of the last successful run, if that is in the future.
 	SucceededAt time.Time
 }

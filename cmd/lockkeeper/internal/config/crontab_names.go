@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -27,20 +28,47 @@ type jobLine struct {
 	number  int
 	id      string // the line, with single spaces between the time fields
 	command string // without its input
+	name    string // from the comment above it, or ""
 }
 
 // A CronLine identifies a crontab entry's job and distinguishes it from those of identical lines. It contains neither
-// the command's arguments nor the values of variables.
+// the command's arguments nor the values of variables, except as IsBaseNameValue says.
 type CronLine struct {
 	BaseName  string            // program name plus a hash of the line without trailing whitespace
 	Variables map[string]string // hashed values of the variables in effect, by name
 
-	// VariantName is BaseName with a hash of the variables.
+	// IsBaseNameValue reports that the program name in BaseName, NumberedName and UntrimmedName is really part of a
+	// value in the command, such as a token. These names find existing jobs, and no new job gets them.
+	IsBaseNameValue bool
+
+	// GivenName is the name in the comment above the entry, or "".
+	GivenName string
+
+	// Name and FormerName are the names that a new job derives from the entry itself.
+	Name, FormerName string
+
+	// VariantName is the derived name with a hash of the variables.
 	VariantName string
 
 	// NumberedName numbers identical lines by position, which is how release 0.3 stored them. UntrimmedName is the name
 	// under which release 0.2 stored the job if its line has trailing whitespace, and otherwise "".
 	NumberedName, UntrimmedName string
+}
+
+// SetDerivedNames names a crontab job, given the names that are derived from its entry. If a comment names the entry,
+// the derived name becomes its former name. The job then shares its ticks and its pause with schedulers that ignore the
+// comment, lack it or have another name in it.
+func (c *Command) SetDerivedNames(name, formerName string) {
+	c.Name, c.FormerName = name, formerName
+	c.ReserveFormerName = c.Line.GivenName != "" && c.Line.GivenName != name
+	if c.ReserveFormerName {
+		c.Name, c.FormerName = c.Line.GivenName, name
+	}
+}
+
+// HasValueInName reports whether a crontab job's name contains part of a value in its command.
+func (c *Command) HasValueInName() bool {
+	return c.Line != nil && c.Line.IsBaseNameValue && strings.HasPrefix(c.Name, c.Line.BaseName)
 }
 
 // nameJobs names each job after its program and a hash of its line, so that moving the line doesn't rename the job.
@@ -64,10 +92,43 @@ func (r *crontabReader) nameJobs() {
 	count := make(nameCount)
 	for i := range jobs {
 		line := jobs[i].Line
-		jobs[i].Name, jobs[i].FormerName = line.NumberedName, line.UntrimmedName
+		line.Name, line.FormerName = line.NumberedName, line.UntrimmedName
 		if hasVariants[line.BaseName] {
-			jobs[i].Name, jobs[i].FormerName = count.next(line.VariantName), line.NumberedName
+			line.Name, line.FormerName = count.next(line.VariantName), line.NumberedName
 		}
+
+		if line.IsBaseNameValue {
+			line.FormerName = ""
+		}
+
+		if line.IsBaseNameValue && !hasVariants[line.BaseName] {
+			line.Name = count.next(unnamedProgram + "-" + shortHash(trimEnd(r.jobLines[i].id)))
+		}
+
+		jobs[i].SetDerivedNames(line.Name, line.FormerName)
+	}
+}
+
+// checkNames rejects a given name that another entry has too, or derives from its line.
+func (r *crontabReader) checkNames() {
+	lines := make(map[string]int)
+	for i, l := range r.jobLines {
+		job := &r.schedule.Jobs[i]
+		lines[job.Line.Name] = l.number
+		lines[job.FormerName] = l.number
+	}
+
+	for _, l := range r.jobLines {
+		if l.name == "" {
+			continue
+		}
+
+		if other, isTaken := lines[l.name]; isTaken && other != l.number {
+			r.failAt(l.number-1, 1, fmt.Sprintf("duplicate job name %s, also used by the entry on line %d", l.name, other))
+			continue
+		}
+
+		lines[l.name] = l.number
 	}
 }
 
@@ -82,20 +143,25 @@ func (r *crontabReader) describeLines() {
 
 	for i, l := range r.jobLines {
 		program, offset := programName(l.command)
-		if program != unnamedProgram && isInsideValue(l.command, offset) {
-			r.number = l.number
-			r.note("this job's name contains part of a value in its command, and appears in logs and on the dashboard; " +
-				"if the value is a secret, set it on a NAME=value line of its own")
+		hash := shortHash(trimEnd(l.id))
+		line := &CronLine{
+			BaseName:        program + "-" + hash,
+			Variables:       make(map[string]string),
+			IsBaseNameValue: program != unnamedProgram && isInsideValue(l.command, offset),
+			GivenName:       l.name,
 		}
-
-		line := &CronLine{BaseName: program + "-" + shortHash(trimEnd(l.id)), Variables: make(map[string]string)}
 		for _, v := range jobs[i].Env {
 			name, _, _ := strings.Cut(v, "=")
 			line.Variables[name] = shortHash(trimEnd(l.id) + "\n" + v)
 		}
 
-		line.VariantName = line.BaseName + "-" + shortHash(trimEnd(l.id)+"\n"+strings.Join(slices.Sorted(slices.Values(jobs[i].Env)), "\n"))
 		line.NumberedName = count.next(program + "-" + shortHash(l.id))
+		if line.IsBaseNameValue {
+			program = unnamedProgram
+		}
+
+		variables := strings.Join(slices.Sorted(slices.Values(jobs[i].Env)), "\n")
+		line.VariantName = program + "-" + hash + "-" + shortHash(trimEnd(l.id)+"\n"+variables)
 		jobs[i].Line = line
 		jobs[i].Source = file + ":" + strconv.Itoa(l.number)
 	}
@@ -130,7 +196,7 @@ func shortHash(text string) string {
 
 func trimEnd(line string) string { return strings.TrimRightFunc(line, unicode.IsSpace) }
 
-// unnamedProgram stands for a program whose name has no usable characters.
+// unnamedProgram stands for a program whose name has no usable characters, or may be a secret.
 const unnamedProgram = "job"
 
 // programName returns a command's main program, sanitized for use in a job name, and the offset of the word that it

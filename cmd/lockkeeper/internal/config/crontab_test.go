@@ -136,21 +136,21 @@ func TestCrontabJobNamesAreStable(t *testing.T) {
 	}
 }
 
-// The name itself must not change, because hosts with different versions identify the job by it.
-func TestCrontabWarnsIfJobIsNamedAfterValue(t *testing.T) {
+// BaseName must not change, because existing jobs are found by it.
+func TestCrontabNamesNoJobAfterValue(t *testing.T) {
 	for name, tt := range map[string]struct {
 		command, program string
-		wantWarning      bool
+		isValue          bool
 	}{
-		"quoted semicolon":   {command: `PGPASSWORD='ab;SECRET' psql`, program: "SECRET", wantWarning: true},
-		"quoted space":       {command: `AUTH="Bearer SECRET" sync`, program: "SECRET", wantWarning: true},
-		"quoted parenthesis": {command: `cd / && A=1 B='a(SECRET' psql`, program: "SECRET", wantWarning: true},
-		"escaped semicolon":  {command: `A=ab\;SECRET psql`, program: "SECRET", wantWarning: true},
-		"escaped space":      {command: `A=ab\ SECRET psql`, program: "SECRET", wantWarning: true},
-		"unquoted brace":     {command: `A=ab{SECRET} psql`, program: "SECRET", wantWarning: true},
-		"export":             {command: `export A='ab&&SECRET'; psql`, program: "SECRET", wantWarning: true},
-		"default value":      {command: `A=${B:-SECRET} psql`, program: "B-SECRET", wantWarning: true},
-		"repeated word":      {command: `A=SECRET B='ab;SECRET' psql`, program: "SECRET", wantWarning: true},
+		"quoted semicolon":   {command: `PGPASSWORD='ab;SECRET' psql`, program: "SECRET", isValue: true},
+		"quoted space":       {command: `AUTH="Bearer SECRET" sync`, program: "SECRET", isValue: true},
+		"quoted parenthesis": {command: `cd / && A=1 B='a(SECRET' psql`, program: "SECRET", isValue: true},
+		"escaped semicolon":  {command: `A=ab\;SECRET psql`, program: "SECRET", isValue: true},
+		"escaped space":      {command: `A=ab\ SECRET psql`, program: "SECRET", isValue: true},
+		"unquoted brace":     {command: `A=ab{SECRET} psql`, program: "SECRET", isValue: true},
+		"export":             {command: `export A='ab&&SECRET'; psql`, program: "SECRET", isValue: true},
+		"default value":      {command: `A=${B:-SECRET} psql`, program: "B-SECRET", isValue: true},
+		"repeated word":      {command: `A=SECRET B='ab;SECRET' psql`, program: "SECRET", isValue: true},
 
 		"plain value":          {command: `A='SECRET' psql`, program: "psql"},
 		"final semicolon":      {command: `A='SECRET;' psql`, program: "job"},
@@ -161,16 +161,20 @@ func TestCrontabWarnsIfJobIsNamedAfterValue(t *testing.T) {
 		"command group":        {command: `cd /a\ b && { psql; }`, program: "psql"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := mustParseCrontab(t, "# backup\n@daily "+tt.command+"\n@daily x", Crontab{})
+			entry := "@daily " + tt.command + "\n"
+			s := mustParseCrontab(t, entry+entry, Crontab{})
+			variants := mustParseCrontab(t, entry+"V=1\n"+entry, Crontab{})
 
-			assertPrefix(t, s.Jobs[0].Name, tt.program+"-")
-			if !tt.wantWarning {
-				assert.Len(t, s.Notes, 0)
-				return
+			assertPrefix(t, s.Jobs[0].Line.BaseName, tt.program+"-")
+			assert.Equal(t, s.Jobs[1].Name, s.Jobs[0].Name+"-2")
+			want := tt.program
+			if tt.isValue {
+				want = "job"
 			}
-			require.Len(t, s.Notes, 1)
-			assertPrefix(t, s.Notes[0], "ann:2: this job's name")
-			assert.NotContains(t, s.Notes[0], "SECRET")
+			for _, job := range slices.Concat(s.Jobs, variants.Jobs) {
+				assertPrefix(t, job.Name, want+"-")
+				assert.NotContains(t, job.FormerName, "SECRET")
+			}
 		})
 	}
 }
@@ -435,7 +439,7 @@ func FuzzParseCrontab(f *testing.F) {
 	const hasUsers = true
 	for _, text := range []string{
 		"@daily a%b", "A='b'\n* * * * * c", "-", "-@", "=", "\"\"=1", "@daily \\", "* * * * * %", "1 2 3 4 5 root x",
-		"~,5-1 */99 1#2 * 5-0 -n x ",
+		"~,5-1 */99 1#2 * 5-0 -n x ", "# lockkeeper: name=a timeout=1h catch_up=none\n@daily a b",
 	} {
 		f.Add([]byte(text), hasUsers)
 	}

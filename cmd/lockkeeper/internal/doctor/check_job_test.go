@@ -3,6 +3,7 @@ package doctor_test
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -131,6 +132,23 @@ func TestDoctorWarnsOfPercentThatBreaksCommand(t *testing.T) {
 			accepted.Assert(t, cli.ExitOK, "1 accepted warning", "")
 		})
 	}
+}
+
+func TestDoctorNotesOnlyAnExistingJobThatIsNamedAfterAValue(t *testing.T) {
+	t.Parallel()
+	const remedy = "# lockkeeper: name=NAME"
+	server := redistest.Start(t)
+	crontab := clitest.WriteFile(t, "app", "CRON_TZ=UTC\n@yearly AUTH=\"Bearer TOKEN\" true\n")
+	report := func() string {
+		return fmt.Sprint(diagnose(t, cli.ExitOK, "--crontab", crontab, "--redis", server.URL()))
+	}
+	assert.NotContains(t, report(), remedy)
+
+	const records = `{"TOKEN-HASH":[{"name":"TOKEN-HASH"}]}`
+	hash := regexp.MustCompile(`job-(\w{8})`).FindStringSubmatch(report())[1]
+	server.Do(t, "HSET", "lockkeeper:crontab:{app}:lk-jobs:lk-places", "digest", "1", "jobs", strings.ReplaceAll(records, "HASH", hash))
+
+	assert.Contains(t, report(), remedy)
 }
 
 func TestStrictDoctorPassesAfterFailedRun(t *testing.T) {

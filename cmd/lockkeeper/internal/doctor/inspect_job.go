@@ -89,9 +89,11 @@ func (in *inspector) inspectSchedule(ctx context.Context) *Schedule {
 		return schedule
 	}
 
-	schedule.StatusErr = in.withObserver(ctx, file.TTL, func(locks *lockkeeper.Client) (err error) {
+	schedule.StatusErr = in.withObserver(ctx, file.TTL, func(locks *lockkeeper.Client) error {
 		console := &cli.Console{App: in.app, Server: in.server, Locks: locks}
-		schedule.Status, err = schedulecmd.Status(ctx, console, file)
+		status, findings, err := schedulecmd.Status(ctx, console, file)
+		schedule.Status = status
+		schedule.Findings = append(schedule.Findings, findings...)
 		return err
 	})
 	return schedule

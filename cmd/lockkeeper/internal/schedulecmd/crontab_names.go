@@ -12,7 +12,7 @@ import (
 // name can't depend on them. But duplicate entries, which differ at most in their variables, need distinct names.
 // Redis therefore stores a record for each job, and this file matches entries to records. It does no I/O.
 
-// A jobRecord holds a crontab job's names and its entry's variables, as in config.CronLine.
+// A jobRecord holds a crontab job's derived names and its entry's variables, as in config.CronLine.
 type jobRecord struct {
 	Name       string            `json:"name"`
 	FormerName string            `json:"former_name,omitempty"`
@@ -33,7 +33,8 @@ func (g recordGroup) hasName(name string) bool {
 	return slices.ContainsFunc(g, func(r jobRecord) bool { return r.hasName(name) })
 }
 
-// jobRecords holds a schedule's records, keyed by their entries' BaseName.
+// jobRecords holds a schedule's records, keyed by their entries' BaseName. That applies even if BaseName is a value,
+// so that 0.16 finds the record and uses the same name for the job.
 type jobRecords map[string]recordGroup
 
 // A naming holds the inputs for naming a crontab's jobs.
@@ -107,17 +108,19 @@ func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord
 
 // newRecord creates a record for a job that has none. isFirst means that none of its duplicates has one either.
 func (n *naming) newRecord(job int, isFirst bool) jobRecord {
-	command, line := &n.jobs[job], n.jobs[job].Line
+	line := n.jobs[job].Line
 	switch {
 	case n.current != nil: // Redis has lost it
 		return jobRecord{n.current[job].Name, n.current[job].FormerName, line.Variables, !isFirst}
 	case !isFirst: // the numbered name in Redis belongs to another entry
-		return jobRecord{command.Name, "", line.Variables, false}
-	case n.stored[line.NumberedName], line.UntrimmedName != "": // a job can't have two former names
+		return jobRecord{line.Name, "", line.Variables, false}
+	case n.stored[line.NumberedName], n.stored[line.UntrimmedName]:
+		return jobRecord{line.NumberedName, line.UntrimmedName, line.Variables, false}
+	case line.UntrimmedName != "" && !line.IsBaseNameValue: // a job can't have two former names
 		return jobRecord{line.NumberedName, line.UntrimmedName, line.Variables, false}
 	}
 
-	return jobRecord{command.Name, command.FormerName, line.Variables, false}
+	return jobRecord{line.Name, line.FormerName, line.Variables, false}
 }
 
 // withFreeNames returns r with names that don't conflict with the group's.
@@ -247,7 +250,7 @@ func (f scheduleFile) withNames(records []jobRecord) scheduleFile {
 	named := *f.Schedule
 	named.Jobs = slices.Clone(f.Jobs)
 	for i, r := range records {
-		named.Jobs[i].Name, named.Jobs[i].FormerName = r.Name, r.FormerName
+		named.Jobs[i].SetDerivedNames(r.Name, r.FormerName)
 	}
 
 	return scheduleFile{&named}

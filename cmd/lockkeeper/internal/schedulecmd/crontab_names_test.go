@@ -12,10 +12,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
+	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // identicalLines returns a crontab in which each | in words becomes line, and every other word sets a variable.
@@ -307,4 +309,119 @@ func TestCrontabNamesRecoverFromDataLoss(t *testing.T) {
 	})
 	assert.Contains(t, history, `"ok"`, "the rename must not terminate the command")
 	process.Stop()
+}
+
+// A crontabFixture deploys versions of the crontab app.crontab.
+type crontabFixture struct {
+	t      *testing.T
+	server *redistest.Server
+	file   string
+}
+
+func newCrontabFixture(t *testing.T) *crontabFixture {
+	return &crontabFixture{t: t, server: redistest.Start(t), file: clitest.WriteFile(t, "app.crontab", "")}
+}
+
+func (f *crontabFixture) args(command string) []string {
+	return append(strings.Fields(command), "--crontab", f.file, "--redis", f.server.URL())
+}
+
+func (f *crontabFixture) run(command string) clitest.Result {
+	f.t.Helper()
+	return clitest.Run(f.t, f.args(command)...)
+}
+
+// deploy starts a scheduler with these lines, and returns the status of its first job once Redis has it.
+func (f *crontabFixture) deploy(v clitest.Version, lines ...string) (*clitest.Process, schedule.JobStatus) {
+	f.t.Helper()
+	overwrite(f.t, f.file, "CRON_TZ=UTC\n"+strings.Join(lines, "\n")+"\n")
+	process := v.Start(f.t, f.args("schedule run --reload")...)
+	var found status
+	redistest.WaitFor(f.t, "Redis has the scheduler and its job", func() bool {
+		v.Read(f.t, &found, f.args("schedule ls")...)
+		isOwn := func(p monitor.ScheduleProcess) bool {
+			return strings.HasSuffix(p.Label, fmt.Sprint("/", process.Cmd.Process.Pid))
+		}
+		return slices.ContainsFunc(found.Processes, isOwn) && f.hasField(found.Jobs[0].Name, "last")
+	})
+	return process, found.Jobs[0]
+}
+
+func (f *crontabFixture) hasField(job, field string) bool {
+	return f.server.Do(f.t, "HEXISTS", "lockkeeper:schedule:{app/"+job+"}:state", field) == int64(1)
+}
+
+func TestNamedEntryKeepsItsPauseAndHistory(t *testing.T) {
+	t.Parallel()
+	f := newCrontabFixture(t)
+	process, derived := f.deploy(thisVersion, "@yearly echo first")
+	f.run("schedule pause --reason audit "+derived.Name).Assert(t, cli.ExitOK, "", "")
+	process.Stop()
+
+	process, job := f.deploy(thisVersion, "# lockkeeper: name=invoices", "@yearly echo first")
+	assert.NotEqual(t, job.Paused, nil, "after adding the name")
+	f.run("schedule trigger invoices --wait").Assert(t, cli.ExitOK, "", "")
+	monitored := clitest.Run(t, "__complete", "schedule", "trigger", "--redis", f.server.URL(), "").Stdout
+	assert.Contains(t, monitored, "app/invoices")
+	assert.NotContains(t, monitored, derived.Name, "it would double each alert")
+	process.Stop()
+
+	process, job = f.deploy(thisVersion, "# lockkeeper: name=invoices", "@monthly echo second")
+	assert.NotEqual(t, job.Paused, nil, "after the edit")
+	assert.NotEqual(t, job.Succeeded, nil, "after the edit")
+	process.Stop()
+
+	_, job = f.deploy(thisVersion, "# lockkeeper: name=billing", "@monthly echo second")
+	assert.Equal(t, job.Name, "billing")
+	assert.NotEqual(t, job.Paused, nil, "after changing the name")
+}
+
+const entryWithToken = `@yearly AUTH="Bearer TOKEN" true`
+
+func TestNewJobIsNotNamedAfterAValue(t *testing.T) {
+	t.Parallel()
+	for name, lines := range map[string][]string{
+		"one entry":      {entryWithToken},
+		"trailing space": {entryWithToken + " "},
+		"copies":         {entryWithToken, "TASK=b", entryWithToken},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newCrontabFixture(t)
+
+			_, job := f.deploy(thisVersion, lines...)
+			f.run("schedule trigger --wait "+job.Name).Assert(t, cli.ExitOK, "", "")
+
+			assertPrefix(t, job.Name, "job-")
+			assert.NotContains(t, f.run("schedule ls --json").Stdout, "TOKEN")
+			assert.NotContains(t, fmt.Sprint(f.server.Do(t, "KEYS", "*")), "TOKEN")
+		})
+	}
+}
+
+func TestExistingJobKeepsAValueAsItsName(t *testing.T) {
+	t.Parallel()
+	f := newCrontabFixture(t)
+	process, job := f.deploy(thisVersion, entryWithToken)
+	process.Stop()
+	existing := strings.Replace(job.Name, "job", "TOKEN", 1)
+	f.server.Do(t, "RENAME", "lockkeeper:schedule:{app/"+job.Name+"}:state", "lockkeeper:schedule:{app/"+existing+"}:state")
+	f.server.Do(t, "DEL", recordsKey("lockkeeper:", "app"))
+
+	process, job = f.deploy(thisVersion, entryWithToken)
+
+	assert.Equal(t, job.Name, existing)
+	process.WaitForLog("# lockkeeper: name=NAME")
+}
+
+// Whichever version registers an entry with a quoted value, the other one uses the same job.
+func TestUpgradeSharesJobWithAValue(t *testing.T) {
+	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
+		f := newCrontabFixture(t)
+
+		_, registered := f.deploy(first, entryWithToken)
+		_, adopted := f.deploy(second, entryWithToken)
+
+		assert.Equal(t, adopted.Name, registered.Name)
+		assert.Len(t, f.server.Do(t, "KEYS", "*:state").([]any), 1)
+	})
 }

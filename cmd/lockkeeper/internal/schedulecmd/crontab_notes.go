@@ -63,6 +63,20 @@ func noteMissingHomes(s *config.Schedule) {
 	}
 }
 
+// findValuesInNames points out the existing jobs that are named after a value. f must have the names from Redis.
+func (f scheduleFile) findValuesInNames() (findings []Finding) {
+	for i := range f.Jobs {
+		if job := &f.Jobs[i]; job.HasValueInName() {
+			findings = append(findings, Finding{
+				Problem: job.Source + ": this job's name contains part of a value in its command, and appears in logs and on the dashboard",
+				Remedy:  `to rename it, put "# lockkeeper: name=NAME" on the line above; if the value is a secret, change it in a later deploy`,
+			})
+		}
+	}
+
+	return findings
+}
+
 // releaseDirectory matches a directory that a tool such as Capistrano names after a deploy's time or commit.
 var releaseDirectory = regexp.MustCompile(`/releases/(?:20\d{6}[-_T]?\d{6}Z?|[0-9a-f]{40})\b`)
 
@@ -74,7 +88,7 @@ func findReleaseDirectory(s *config.Schedule) []Finding {
 
 	for i := range s.Jobs {
 		job := &s.Jobs[i]
-		if dir := releaseDirectory.FindString(joinCommand(job.Args)); dir != "" {
+		if dir := releaseDirectory.FindString(joinCommand(job.Args)); dir != "" && job.Line.GivenName == "" {
 			return []Finding{{
 				Problem:     job.Source + ": the line contains the release directory " + dir,
 				Consequence: "each deploy creates a new job, which isn't paused and can repeat a tick",

@@ -145,6 +145,10 @@ func (d *deployer) deploy(t scheduleFile) (err error) {
 		return err
 	}
 
+	for _, finding := range t.findValuesInNames() {
+		d.Log.Warn(finding.String())
+	}
+
 	d.metrics.SetJobs(t.jobNames(), t.leaderLocks())
 	d.unwantedOutput = nil
 	for i := range t.Jobs {
