@@ -148,7 +148,7 @@ func (h localHost) HasProgram(name string, env []string) bool {
 		h.path = path
 	}
 
-	return searchPath(name, h.path, "") != ""
+	return searchPath(name, filepath.SplitList(h.path), "") != ""
 }
 
 const localZoneFile = "/etc/localtime"

@@ -39,6 +39,9 @@ type deployer struct {
 func (d *deployer) accept(t scheduleFile) {
 	for i := range t.Jobs {
 		t.Jobs[i].DropsOutput = t.Jobs[i].DropsOutput || !d.keepsOutput
+		for _, finding := range findPathSurprises(&t.Jobs[i]) {
+			d.Log.Info(finding.String(), "schedule", d.schedule, "job", t.Jobs[i].Name)
+		}
 	}
 
 	d.checkOnFailure(t)
