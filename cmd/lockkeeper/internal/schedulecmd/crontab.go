@@ -80,6 +80,10 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 	}
 
 	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: localHost{a.Env["PATH"]}}
+	if a.Env["TZ"] == "" {
+		o.LocalTime = readLocalZoneFile()
+	}
+
 	parse := func(text []byte, file string) (*config.Schedule, error) {
 		s, err := parseCrontab(text, file, o)
 		if err != nil {
@@ -87,10 +91,6 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 		}
 
 		o.Previous = s.Fingerprints
-		if a.Env["TZ"] == "" {
-			noteIgnoredZoneFile(s, localZoneFile, a.Clock())
-		}
-
 		noteMissingHomes(s)
 		return s, nil
 	}
@@ -152,6 +152,17 @@ func (h localHost) HasProgram(name string, env []string) bool {
 }
 
 const localZoneFile = "/etc/localtime"
+
+// readLocalZoneFile returns the time zone in localZoneFile, or nil if cron couldn't use that file either.
+func readLocalZoneFile() *time.Location {
+	data, err := textfile.ReadBytes(localZoneFile)
+	if err != nil {
+		return nil
+	}
+
+	location, _ := time.LoadLocationFromTZData(localZoneFile, data) // nil on error
+	return location
+}
 
 // localZone returns this host's time zone under a name that hosts can compare, or nil if the name is unknown. tz is
 // the value of TZ.

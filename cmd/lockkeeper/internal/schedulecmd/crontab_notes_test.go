@@ -1,48 +1,46 @@
 package schedulecmd
 
 import (
-	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestCopiedZoneFileIsNoted(t *testing.T) {
+// The program runs with a private /etc, like that of a container that mounts its host's /etc/localtime.
+func TestMountedZoneFileStopsOnlyANewSchedule(t *testing.T) {
 	t.Parallel()
-	const zones, entry = "/usr/share/zoneinfo/", "30 2 * * * report\n"
-	if _, err := os.Stat(zones); err != nil {
-		t.Skip("tzdata is not installed")
+	const tokyo = "/usr/share/zoneinfo/Asia/Tokyo"
+	if out, err := exec.Command("unshare", "--mount", "test", "-e", tokyo).CombinedOutput(); err != nil {
+		t.Skipf("the test needs tzdata, a mount namespace, and root to make it: %v: %s", err, out)
 	}
-	winter := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
-	tests := []struct {
-		name, zoneFile, crontab string
-		wantNotes               int
-	}{
-		{name: "same zone", zoneFile: "Etc/UTC", crontab: entry},
-		{name: "no file", zoneFile: "missing", crontab: entry},
-		{name: "other zone", zoneFile: "Asia/Shanghai", crontab: entry + entry, wantNotes: 1},
-		{name: "differs only in summer", zoneFile: "Europe/London", crontab: entry, wantNotes: 1},
-		{name: "CRON_TZ above the entry", zoneFile: "Asia/Shanghai", crontab: "CRON_TZ=UTC\n" + entry},
-		{name: "CRON_TZ below the entry", zoneFile: "Asia/Shanghai", crontab: entry + "CRON_TZ=UTC\n", wantNotes: 1},
+	const script = "set -e; mount -t tmpfs none /etc; echo Etc/UTC >/etc/timezone; cp " + tokyo + ` /etc/localtime; exec "$@"`
+	const entry, problem = "0 9 29 2 * true", "this entry's times are in UTC, but /etc/localtime contains another time zone"
+	f := newCrontabFixture(t)
+	inContainer := func(command string) *exec.Cmd {
+		overwrite(t, f.file, entry)
+		program := clitest.Command(t, []string{"TZ="})
+		cmd := exec.Command("unshare", append([]string{"--mount", "sh", "-c", script, "sh", program.Path}, f.args(command)...)...)
+		cmd.Env = program.Env
+		return cmd
 	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			s, err := config.ParseCrontab([]byte(tt.crontab), "app", config.Crontab{Name: "app", Location: time.UTC})
-			require.NoError(t, err)
 
-			noteIgnoredZoneFile(s, zones+tt.zoneFile, winter)
+	clitest.RunCommand(t, inContainer("schedule check")).Assert(t, cli.ExitUsage, "", ":1:1: "+problem)
+	clitest.RunCommand(t, inContainer("schedule run")).Assert(t, cli.ExitUsage, "", ":1:1: "+problem)
+	assert.Equal(t, f.server.Do(t, "DBSIZE"), any(int64(0)))
 
-			assert.Len(t, s.Notes, tt.wantNotes)
-		})
-	}
+	earlier, job := f.deploy(thisVersion, entry)
+	earlier.Stop()
+	scheduler := clitest.StartCommand(t, inContainer("schedule run"))
+	scheduler.WaitForLog(problem)
+	redistest.WaitFor(t, "the job runs", func() bool {
+		return clitest.Run(t, "schedule", "trigger", "app/"+job.Name, "--wait", "--redis", f.server.URL()).Code == cli.ExitOK
+	})
 }
 
 func TestMissingHomeIsNotedByCheckAndAtStartup(t *testing.T) {

@@ -102,11 +102,15 @@ func isPermanent(err error) bool {
 		return !reply.Transient()
 	}
 
-	return errors.Is(err, errInvalidJobs)
+	return errors.Is(err, errInvalidJobs) || errors.As(err, new(*config.Errors))
 }
 
 // sync registers the names of a crontab's jobs, and deploys the jobs if they or their names have changed.
 func (d *deployer) sync(ctx context.Context) error {
+	if err := d.checkNewSchedule(ctx); err != nil {
+		return err
+	}
+
 	named := d.file
 	isRenamed := false
 	if d.names != nil {
@@ -134,6 +138,21 @@ func (d *deployer) sync(ctx context.Context) error {
 	d.isPending = false
 	d.publishReload(d.rejection)
 	return nil
+}
+
+// checkNewSchedule refuses to create a schedule in the wrong time zone. One that Redis already has keeps its times,
+// because refusing it would stop its jobs.
+func (d *deployer) checkNewSchedule(ctx context.Context) error {
+	if d.file.ZoneError == nil || d.scheduler != nil {
+		return nil
+	}
+
+	isKnown, err := d.names.isKnown(ctx)
+	if err != nil || isKnown {
+		return err
+	}
+
+	return d.file.Check()
 }
 
 // deploy gives the jobs to the scheduler, which it creates the first time.

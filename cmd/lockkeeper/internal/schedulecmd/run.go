@@ -2,6 +2,7 @@ package schedulecmd
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/schedule"
@@ -185,6 +187,10 @@ func runSchedule(ctx context.Context, a *cli.App, t scheduleFile, o runOptions) 
 	if ctx.Err() != nil {
 		a.Log.Info("stopped", "schedule", t.Name)
 		return nil
+	}
+
+	if errors.As(err, new(*config.Errors)) {
+		return err
 	}
 
 	return server.Explain(err)
