@@ -53,6 +53,7 @@ func (d *deployer) accept(t scheduleFile) {
 	d.isPending = true
 	if t.Crontab != nil {
 		d.names = newRegistry(d.locks, t)
+		d.hold.allowOnly(t)
 	}
 
 	d.publishReload(nil)
@@ -80,6 +81,7 @@ func (d *deployer) run(ctx context.Context) error {
 		case isPermanent(err) && d.scheduler == nil:
 			return err
 		case isPermanent(err) && d.isPending:
+			d.hold.release()
 			d.reportFailedReload(err)
 		default: // the connection logs outages
 			d.Log.Debug("waiting for Redis to register job names", "schedule", d.schedule, "error", err)
@@ -136,6 +138,7 @@ func (d *deployer) sync(ctx context.Context) error {
 	}
 
 	d.isPending = false
+	d.hold.release()
 	d.publishReload(d.rejection)
 	return nil
 }
