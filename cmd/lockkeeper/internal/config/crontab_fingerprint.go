@@ -20,12 +20,12 @@ const prefixLength = len("@daily")
 // fingerprintEntries returns the fingerprints of a valid crontab's entries.
 func fingerprintEntries(text []byte) (fingerprints []Fingerprint) {
 	collapsed := collapseSpaces(string(text))
-	for _, entry := range CommandLines(text) {
+	for _, entry := range Entries(text) {
 		fingerprints = append(fingerprints, Fingerprint{
-			Prefix: entry[:min(len(entry), prefixLength)],
-			Length: len(entry),
-			Hash:   shortHash(entry),
-			Count:  strings.Count(collapsed, entry),
+			Prefix: entry.Line[:min(len(entry.Line), prefixLength)],
+			Length: len(entry.Line),
+			Hash:   shortHash(entry.Line),
+			Count:  strings.Count(collapsed, entry.Line),
 		})
 	}
 

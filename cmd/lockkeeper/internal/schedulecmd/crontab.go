@@ -96,7 +96,7 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 	}
 	src := &source{path: file, text: text, parse: parse}
 	located, _ := locateCrontab(file, o)
-	mayBeCommentedOut := len(config.CommandLines(text)) == 0 && bytes.ContainsRune(text, '#')
+	mayBeCommentedOut := len(config.Entries(text)) == 0 && bytes.ContainsRune(text, '#')
 	if mayBeCommentedOut && located.Name != "" {
 		src.recallPrevious = func(ctx context.Context) error {
 			return a.OnConsole(0, func(k *cli.Console) (err error) {

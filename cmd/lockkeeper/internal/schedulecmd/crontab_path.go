@@ -87,16 +87,44 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 	return file, false
 }
 
-// sharedEntries returns the entries that are identical in two crontabs. It omits @reboot, which only cron runs.
-func sharedEntries(ours, theirs []byte) []string {
-	isOurs := make(map[string]bool)
-	for _, line := range config.CommandLines(ours) {
-		isOurs[line] = true
+// sharedEntries returns the lines that are the same job in two crontabs. It omits @reboot, which only cron runs.
+func sharedEntries(ours, theirs []byte) (lines []string) {
+	copies := make(map[string][]variables)
+	for _, entry := range config.Entries(ours) {
+		copies[entry.Line] = append(copies[entry.Line], entry.Variables)
 	}
 
-	return slices.DeleteFunc(config.CommandLines(theirs), func(line string) bool {
-		return !isOurs[line] || strings.HasPrefix(line, "@reboot")
-	})
+	for _, entry := range config.Entries(theirs) {
+		isSameJob := func(own variables) bool {
+			return !setsAnotherJob(own, entry.Variables) && !setsAnotherJob(entry.Variables, own)
+		}
+		if slices.ContainsFunc(copies[entry.Line], isSameJob) && !strings.HasPrefix(entry.Line, "@reboot") {
+			lines = append(lines, entry.Line)
+		}
+	}
+
+	return lines
+}
+
+// setsAnotherJob reports whether a variable in own makes a line a different job than it is with other, as APP_ENV does
+// for staging and production. Variables that people add or drop when they migrate a crontab don't.
+func setsAnotherJob(own, other variables) bool {
+	for name, value := range own {
+		otherValue, isSet := other[name]
+		switch name {
+		case "MAILTO", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "RANDOM_DELAY", "SHELL":
+		case "CRON_TZ", "TZ", "HOME", "PATH", "LANG": // the host has a default, which may be the same
+			if isSet && value != otherValue {
+				return true
+			}
+		default:
+			if value != otherValue {
+				return true
+			}
+		}
+	}
+
+	return false
 }
 
 // userCrontab is the config.Crontab.CronFile for entries that crontab -l lists.

@@ -32,7 +32,7 @@ func TestFindInCronDetectsLinksAndCopies(t *testing.T) {
 		"/etc/cron.d/c~":               "@daily root c",
 		"/srv/d":                       "@daily root d",
 		"/var/spool/cron/crontabs/ann": "# a header\nA=1\n@daily\te\n#@daily f",
-		"/srv/copy":                    "@daily e\n@daily g",
+		"/srv/copy":                    "A=1\n@daily e\n@daily g",
 		"/srv/moved":                   "A=1\n@daily f",
 		"/etc/cron.d/h":                "@reboot root h\n@daily root lockkeeper run i -- i",
 		"/srv/reboot":                  "@reboot root h",
@@ -70,11 +70,35 @@ func TestFindInCronDetectsLinksAndCopies(t *testing.T) {
 	}
 
 	t.Run("crontab -l on standard input", func(t *testing.T) {
-		got, isSame := findInCron(patterns, "", []byte("@daily e\n"))
+		got, isSame := findInCron(patterns, "", []byte("A=1\n@daily e\n"))
 
 		assert.NotEqual(t, got, "")
 		assert.False(t, isSame, "standard input is only a copy")
 	})
+}
+
+func TestLinesWithDifferentVariablesAreDifferentJobs(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, ours, theirs string // see identicalLines
+		isShared           bool
+	}{
+		{name: "other value", ours: "ENV=staging |", theirs: "ENV=production |"},
+		{name: "set only here", ours: "ENV=staging |", theirs: "|"},
+		{name: "set only in cron", ours: "|", theirs: "ENV=production |"},
+		{name: "other home", ours: "HOME=/staging |", theirs: "HOME=/production |"},
+		{name: "value changes below the line", ours: "ENV=staging |", theirs: "ENV=production | ENV=staging"},
+		{name: "quoted", ours: "ENV='a' |", theirs: "ENV=a |", isShared: true},
+		{name: "one of the copies", ours: "T=a | T=b |", theirs: "T=b | T=c |", isShared: true},
+		{name: "added for the migration", ours: "PATH=/bin HOME=/app |", theirs: "|", isShared: true},
+		{name: "no more mail", ours: "MAILTO= |", theirs: "MAILTO=ann |", isShared: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			shared := sharedEntries([]byte(identicalLines("@daily x", tt.ours)), []byte(identicalLines("@daily x", tt.theirs)))
+
+			assert.Equal(t, len(shared) > 0, tt.isShared)
+		})
+	}
 }
 
 // Following the warning's advice removes the warning, and keeps the names of the schedule and its jobs. The program
