@@ -1,4 +1,4 @@
-# The image of lockkeeper: the binary, root certificates, and a /tmp. From the root of a clone:
+# The image of lockkeeper: the binary, root certificates, time zone data and a /tmp. From the root of a clone:
 #
 #   make dist
 #   docker build -f packaging/Dockerfile -t lockkeeper dist

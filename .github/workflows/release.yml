@@ -33,6 +33,8 @@ jobs:
             if [ "$other" != "$TAG" ]; then git tag --delete "$other"; fi
           done
       - run: scripts/release-notes.sh "$TAG" >release-notes.txt
+      - name: Update the time zone data, which the image gets
+        run: sudo apt-get update && sudo apt-get install -y tzdata tzdata-legacy
       - run: make dist
       - run: scripts/release-check.sh "$TAG"
       - uses: actions/upload-artifact@v7

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 )
@@ -17,10 +18,17 @@ func (r *release) image(ctx context.Context, arch string, files map[string][]byt
 		return err
 	}
 
-	data, err := r.tarball("", map[string][]byte{
+	zones, err := zoneFiles(ctx, zoneDir)
+	if err != nil {
+		return err
+	}
+
+	contents := map[string][]byte{
 		"lockkeeper": files["lockkeeper"], "tmp/": nil, "etc/ssl/certs/ca-certificates.crt": certificates,
 		"licenses/LICENSE": files["LICENSE"], "licenses/" + notices: files[notices],
-	})
+	}
+	maps.Copy(contents, zones)
+	data, err := r.tarball("", contents)
 	if err != nil {
 		return err
 	}

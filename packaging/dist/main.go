@@ -4,7 +4,8 @@
 //
 //	go run ./packaging/dist [-o dist] [-platforms linux/amd64,darwin/arm64]
 //
-// Builds are reproducible: the same commit and Go version produce identical bytes on any host.
+// Builds are reproducible: the same commit and Go version produce identical bytes on any host. The image's
+// files also depend on the host's time zone data.
 package main
 
 import (
