@@ -100,5 +100,9 @@ func (o Origin) configDiffers(what string, processes []string) *State {
 	file := cmp.Or(o.file, "the newest process")
 	problem := fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file)
 	fix := Fix{Advice: "deploy the same " + o.settings() + " to every host and restart"}
+	if o.group == "schedule" {
+		fix.Advice = "unless the schedulers have --finish, wait for running jobs, which a restart terminates; then " + fix.Advice
+	}
+
 	return &State{Name: StateConfig, Text: problem, Do: fix}
 }
