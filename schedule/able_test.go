@@ -176,3 +176,20 @@ func TestTriggerKeepsRetriesThatNoPeerCanReplace(t *testing.T) {
 		})
 	}
 }
+
+func TestGuardedJobChecksAbleAfterWaitingForItsLock(t *testing.T) {
+	t.Parallel()
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		report := runs.track("a", Job{Name: "report", When: Every(time.Minute)}, time.Second)
+		a := startProcess(t, server, "a", noSkew, withoutProgram(70*time.Second, 100*time.Second, report))
+		defer a.stop()
+		lease, err := a.scheduler.job("report").lock.Acquire(t.Context())
+		require.NoError(t, err)
+
+		time.Sleep(80 * time.Second)
+		require.NoError(t, lease.Release(t.Context()))
+		time.Sleep(10 * time.Second)
+
+		runs.assertNew(t, "")
+	})
+}
