@@ -2,6 +2,7 @@ package batch
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -42,8 +43,18 @@ func (c *Change) SharedRows() (names []string) {
 		return nil
 	}
 	names = c.OpposedRows()
-	if c.RowKey != nil {
-		names = append(names, c.UpdatedRow())
+	if c.RowKey == nil {
+		return names
+	}
+	names = append(names, c.UpdatedRow())
+
+	// While a keyed update waits, so do its later statements. They must not overwrite the values of a newer entry.
+	for i, params := range c.Route.TableUse.Overwrites {
+		name := "overwrite " + c.Route.Name + " " + strconv.Itoa(i)
+		for _, param := range params {
+			name += "\x00" + FoldCell(c.Cells[param])
+		}
+		names = append(names, name)
 	}
 	return names
 }

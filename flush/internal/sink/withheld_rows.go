@@ -34,7 +34,13 @@ func (t *transaction) withholdMissing(ctx context.Context, write *routeWrite, st
 
 	kept := 0
 	for i, change := range write.sources {
-		if change.TableResult == batch.Written || change.TableResult == batch.Dropped {
+		runs := change.TableResult == batch.Written || change.TableResult == batch.Dropped
+		switch {
+		case change.Outcome() == batch.Waiting:
+			t.withheld.addEntry(change)
+		case runs && t.withheld.holdsUp(change):
+			t.withheld.postpone(change)
+		case runs:
 			write.Rows[kept], write.sources[kept] = write.Rows[i], change
 			kept++
 		}
@@ -51,24 +57,35 @@ type withheldRows map[string]bool
 func (w withheldRows) add(r *route.Route, changes []batch.Change) {
 	for i := range changes {
 		if change := &changes[i]; change.Route == r && change.Outcome() == batch.Waiting {
-			for _, name := range change.SharedRows() {
-				w[name] = true
-			}
+			w.addEntry(change)
 		}
 	}
 }
 
+func (w withheldRows) addEntry(change *batch.Change) {
+	for _, name := range change.SharedRows() {
+		w[name] = true
+	}
+}
+
+// holdsUp reports whether a change would overtake a withheld entry.
+func (w withheldRows) holdsUp(change *batch.Change) bool {
+	return len(w) > 0 && slices.ContainsFunc(change.SharedRows(), func(name string) bool { return w[name] })
+}
+
+// postpone stores an entry as waiting behind a withheld one.
+func (w withheldRows) postpone(change *batch.Change) {
+	change.ClearResult()
+	change.AwaitRow()
+	change.Taken.WaitsAlone = true
+	w.addEntry(change)
+}
+
 // postponeFollowers postpones the entries of a mapping that would overtake a withheld one.
 func (w withheldRows) postponeFollowers(r *route.Route, changes []batch.Change) {
-	if len(w) == 0 {
-		return
-	}
-	isWithheld := func(name string) bool { return w[name] }
 	for i := range changes {
-		change := &changes[i]
-		if change.Route == r && change.IsForTable() && slices.ContainsFunc(change.SharedRows(), isWithheld) {
-			change.AwaitRow()
-			change.Taken.WaitsAlone = true
+		if change := &changes[i]; change.Route == r && change.IsForTable() && w.holdsUp(change) {
+			w.postpone(change)
 		}
 	}
 }

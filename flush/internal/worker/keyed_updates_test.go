@@ -88,6 +88,32 @@ func TestKeyedUpdatesOfOneRowKeepTheirOrder(t *testing.T) {
 	env.AssertRows(selectTickets, "1 1234")
 }
 
+func TestWaitingKeyedUpdateDoesNotOverwriteNewerValuesInOtherTables(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	const selectStates = "SELECT name, ticket FROM last_ticket ORDER BY name"
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new'), (2, 'new'), (3, 'new')",
+			"CREATE TABLE last_ticket (name varchar(20) PRIMARY KEY, ticket bigint)",
+			"INSERT INTO last_ticket VALUES ('paid', 0), ('shipped', 0)")
+		pauseMapping(env, "tickets")
+		pushTicket(env, "patches", 7, "paid") // this ticket is never inserted
+		pushTicket(env, "patches", 1, "paid")
+		pushTicket(env, "patches", 1, "shipped")
+		pushTicket(env, "patches", 2, "closed")
+		env.StartWorker("a", env.Sink, nil)
+		env.WaitForRows("SELECT state FROM tickets WHERE id = 2", "closed")
+		pushTicket(env, "patches", 3, "paid")
+		env.WaitForRows(countStored, "4")
+
+		env.Resume("tickets")
+
+		env.WaitForRows(countStored, "0")
+		env.AssertRows(selectStates, "paid 3;shipped 1")
+		env.AssertRows(selectTickets, "1 shipped;2 closed;3 paid")
+	}, ticketQueue("patches", patchTicket, "UPDATE last_ticket SET ticket = :id WHERE name = :state"), newTickets())
+}
+
 func TestKeyedUpdateIsParkedOnlyWithItsOwnInsert(t *testing.T) {
 	testcost.Long(t, "waits for retries")
 	t.Parallel()
