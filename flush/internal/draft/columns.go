@@ -68,6 +68,9 @@ func (m *mapping) printColumns(f *form) {
 	f.questions = lines.questions
 	switch {
 	case lines.Len() > 0:
+		if len(m.withRole(namedField)) > 0 {
+			f.comment("Only mapped fields are flushed, so add any that the sample lacks.", "#")
+		}
 		f.set("columns:", "")
 		f.WriteString(lines.String())
 	case m.hasValues() && (m.isWholeKey() || m.key.width() == 0):
@@ -110,10 +113,14 @@ func (m *mapping) columnsFor(p *piece) []tableColumn {
 		return nil
 	}
 	return m.freeColumns(func(c tableColumn) bool {
-		// A queue that turns out to update rows needs the primary key.
-		mayBeID := m.write() == insert && p.role == namedField && p.kind != value.Bool
-		return m.suits(p, c) && !m.isAskedForValue(c) && (mayBeID || !m.table.isPrimaryKey(c))
+		return m.suits(p, c) && !m.isAskedForValue(c) && (m.maySelectRow(p) || !m.table.isPrimaryKey(c))
 	})
+}
+
+// maySelectRow reports whether an unbound piece could be the primary key, if a queue turns out to update rows.
+func (m *mapping) maySelectRow(p *piece) bool {
+	mayBeID := (p.role == namedField && p.kind != value.Bool) || (p.isPart() && m.hasRows)
+	return mayBeID && m.write() == insert && slices.ContainsFunc(m.freeColumns(m.table.isPrimaryKey), p.fits)
 }
 
 // homeless returns the data that no answer can store.
@@ -140,7 +147,7 @@ func (m *mapping) printPiece(f *form, p *piece, c tableColumn, questions ...ques
 		if t.Kind != value.Text && t.Kind != value.Bytes && slices.Contains(p.values, "") {
 			settings += ", empty: null"
 		}
-		if c.IsRequired && m.write() == insert {
+		if c.IsRequired && m.write() == insert && !slices.ContainsFunc(m.unbound(), m.maySelectRow) {
 			settings += ", required: true" // lets a dry run see the entries that lack it
 		}
 		merge := m.merge(p, c)
@@ -258,7 +265,7 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 	q := question{text: "Which value goes to the required column " + quote(c.Name) + "?"}
 	if m.isKeyColumn(c) {
 		q.text = "Which value identifies the row in " + quote(c.Name) + "?"
-	} else if m.write() == blank {
+	} else if m.write() == blank || slices.ContainsFunc(m.unbound(), m.maySelectRow) {
 		q.text += " With write: update, delete the line to leave it unchanged."
 	}
 

@@ -224,14 +224,13 @@ func (m *mapping) printWrite(f *form) {
 	default:
 		choices := []choice{{upsert, "yes, even a row that was deleted in SQL"}, {update, "no: " + parks}}
 		if m.As == Queue {
-			choices = append(choices, choice{insert, `never update; without "key", every entry is a new row`})
+			choices = append(choices, choice{insert, `never update, so remove each merge; without "key", every entry is a new row`})
 		}
 		f.ask("write: "+blank, question{text: "Should the worker insert missing rows?", choices: choices})
 	}
 
-	hasFields := len(m.withRole(namedField)) > 0
-	isPartialUpdate := m.As.takes() && !m.isWholeHash() && m.write() != insert
-	if hasFields && (isPartialUpdate || (m.isWholeHash() && !m.As.takes())) {
+	// An insert needs this too: otherwise, NULL would replace the column's default.
+	if len(m.withRole(namedField)) > 0 && (m.As.takes() || m.isWholeHash()) {
 		f.set("absent: keep", "a missing field leaves its column unchanged; null clears it")
 	}
 }

@@ -91,6 +91,37 @@ func TestInitNeedsOneRunOnDatabaseServers(t *testing.T) {
 	}
 }
 
+// The form of a queue inserts rows, but says how to update them instead. Those edits must be all that it takes.
+func TestInitQueueCanUpdateRows(t *testing.T) {
+	t.Parallel()
+	const tasks = "CREATE TABLE tasks (id SERIAL, title varchar(9) NOT NULL, state varchar(9) NOT NULL, owner varchar(9)); " +
+		"INSERT INTO tasks VALUES (1, 'a', 'new', 'ann'), (2, 'b', 'new', 'bob')"
+	for _, tt := range []struct{ name, pattern, keys, idField string }{
+		{name: "ID in a field", pattern: "updates", idField: "task_id",
+			keys: `RPUSH updates {"task_id":1,"state":"busy"} {"task_id":2,"owner":"cy"}`},
+		{name: "ID in the Redis key", pattern: "updates:*", idField: "part1",
+			keys: `RPUSH updates:1 {"state":"busy"}; RPUSH updates:2 {"owner":"cy"}`},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			fixture := application{tables: tasks, keys: tt.keys}.install(t, newSQLite(t))
+			file := fixture.runInit("--keys", tt.pattern, "--table", "tasks", "--as", "queue").Stdout
+			t.Log(file)
+			assert.Contains(t, file, "id  # to update that row: move the line to key, and set write: update")
+			assert.Contains(t, file, `column "title"? With write: update, delete the line`)
+			assert.Contains(t, file, "add any that the sample lacks")
+
+			file = strings.NewReplacer(
+				"write: insert", "write: update",
+				"    columns:\n", "    key: {id: {type: int64, field: "+tt.idField+"}}\n    columns:\n",
+			).Replace(complete(t, file, []string{"left", deleteLine, deleteLine}))
+			flushFile(t, fixture.env, file)
+
+			fixture.assertRows("SELECT * FROM tasks ORDER BY id", "1 a busy ann, 2 b new cy")
+		})
+	}
+}
+
 const (
 	likes = "CREATE TABLE likes (id SERIAL, post_id integer NOT NULL, user_id integer NOT NULL, " +
 		"created_at timestamp NOT NULL, UNIQUE (post_id, user_id))"
@@ -230,6 +261,10 @@ var layouts = []layout{
 		tables: "CREATE TABLE tasks (id SERIAL, state varchar(9), progress integer); INSERT INTO tasks VALUES (1, 'new', 0)",
 		keys:   `RPUSH updates {"id":1,"state":"busy"} {"id":1,"progress":5}`, args: "updates --table tasks --as queue",
 		answers: []string{"left", "update", "replace"}, query: "SELECT * FROM tasks", wantRows: "1 busy 5"},
+	{name: "a queue with optional fields",
+		tables: "CREATE TABLE events (id SERIAL, kind varchar(9) NOT NULL, severity varchar(9) NOT NULL DEFAULT 'info')",
+		keys:   `RPUSH events {"kind":"a","severity":"warn"} {"kind":"b"}`, args: "events --table events --as queue",
+		answers: []string{"left"}, query: "SELECT kind, severity FROM events ORDER BY kind", wantRows: "a warn, b info"},
 	{name: "a queue with a field that fits no column", tables: orderEvents, keys: `RPUSH q {"kind":"a","paid":true}`,
 		args: "q --table order_events --as queue", answers: []string{"left", "true"},
 		query: "SELECT kind FROM order_events", wantRows: "a"},
