@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A patch can be consumed before the insert that the application queued first. If the patch is a keyed UPDATE in sql,
@@ -59,13 +60,15 @@ func (s *Searches) expectKeyedRow(b *Batch, search *parentSearch, change *batch.
 	}
 }
 
-// mayHurry reports whether the catch-up may bring a mapping's next scan forward. Reading a single Redis key is cheap,
-// and a full backlog would otherwise hold up the updates of existing rows.
+// mayHurry reports whether the catch-up may bring a mapping's next scan forward. Reading a single Redis key is cheap.
+// A full backlog, or an entry of a stream without take, would otherwise hold up the updates of existing rows.
 func (c *catchUp) mayHurry(r *route.Route) bool {
 	if !c.search.toleratesMisses() || r.Mapper.Keys.IsFixed() {
 		return true
 	}
-	return c.searches.consumer.Retries().HoldsBack(c.search.child.Name)
+	child := c.search.child
+	holdsUpCursor := !child.Take && child.Mapper.Type == rows.Stream
+	return holdsUpCursor || c.searches.consumer.Retries().HoldsBack(child.Name)
 }
 
 // readStoredInserts reads what the take mappings of a finished catch-up have parked, or are still retrying.

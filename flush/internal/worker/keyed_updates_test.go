@@ -194,6 +194,26 @@ func TestKeyedUpdateWaitsForScanWithoutStartingOne(t *testing.T) {
 	env.WaitForRows("SELECT id, likes FROM post", "7 4")
 }
 
+func TestKeyedUpdateOfKeptStreamDoesNotWaitForPeriodicScan(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	likes := flush.Mapping{
+		Name: "likes", Keys: "likes", Source: flush.Streams, Repeatable: true,
+		Values: flushtest.Columns("post int64", "n int64"), SQL: []string{"UPDATE post SET likes = :n WHERE id = :post"},
+	}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), slowPosts("post"), likes)
+	env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint)")
+	startAndScan(env, "a")
+	env.WaitForStatus("both scans have ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 2 })
+
+	env.Do("HSET", "post:7", "likes", 1)
+	env.Do("XADD", "likes", "*", "post", 6, "n", 2) // this post is never inserted
+	env.Do("XADD", "likes", "*", "post", 7, "n", 3)
+
+	env.WaitForRows("SELECT id, likes FROM post", "7 3")
+	env.AssertRows(countStored, "0")
+}
+
 func TestKeyedUpdateWithoutInserterIsNotLookedUp(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ticketQueue("patches", patchTicket))
