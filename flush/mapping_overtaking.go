@@ -60,15 +60,34 @@ func findOvertaken(r *route.Route, hasUniqueKey bool) route.Routes {
 	})
 }
 
+// createsRows reports whether r is the likely source of its table's rows. A mirror or a counter usually finds rows that
+// the application has inserted.
+func createsRows(r *route.Route) bool { return r.Take && !r.TableUse.Accumulates }
+
+// describeEarlyUpdates returns a finding if a keyed update drops the entries that reach Redis before their insert. Only
+// the user knows whether the application can queue them in that order.
+func describeEarlyUpdates(r *route.Route) []flushstate.Finding {
+	inserters := r.MayOvertake.Filter(createsRows)
+	if len(inserters) == 0 || r.ParksWithoutRow {
+		return nil
+	}
+	return []flushstate.Finding{{
+		Code:        flushstate.CodeOrder,
+		IsWarning:   true,
+		Problem:     "its update waits only for the entries of " + strings.Join(inserters.Names(), ", ") + " that are already in Redis",
+		Consequence: "an update that arrives before its insert is dropped",
+		Remedy: "set no_row: park to keep updates whose row is missing; if your application always queues the insert first, " +
+			"run doctor with --ignore " + flushstate.FormatCode(flushstate.CodeOrder, r.Name, ""),
+	}}
+}
+
 // describeOvertaking returns a finding if the mapping's route r can overtake another.
 func (m *Mapping) describeOvertaking(r *route.Route, hasUniqueKey bool) []flushstate.Finding {
 	overtaken := findOvertaken(r, hasUniqueKey)
 	if len(overtaken) == 0 {
-		return nil
+		return describeEarlyUpdates(r)
 	}
 
-	// A mirror or a counter usually finds rows that the application has inserted, so it is no evidence of a mistake.
-	createsRows := func(other *route.Route) bool { return other.Take && !other.TableUse.Accumulates }
 	isWarning := slices.ContainsFunc(overtaken, createsRows)
 	names := strings.Join(overtaken.Names(), ", ")
 

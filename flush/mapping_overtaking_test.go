@@ -33,10 +33,13 @@ func TestOvertakingIsReported(t *testing.T) {
 		inserter flush.Mapping
 		sql      string
 		after    []string
+		noRow    flush.NoRow
 		want     []string // the parts of the finding, if there is one
 	}{
-		{name: "keyed update", inserter: newItems(), sql: update},
-		{name: "conditional update", inserter: newItems(), sql: update + " AND n < 5"},
+		{name: "keyed update", inserter: newItems(), sql: update, want: []string{"already in Redis", "set no_row: park", warning}},
+		{name: "keyed update that parks", inserter: newItems(), sql: update, noRow: flush.NoRowPark},
+		{name: "keyed update of a counter's rows", inserter: counter, sql: update},
+		{name: "conditional update", inserter: newItems(), sql: update + " AND n < 5", want: []string{"already in Redis"}},
 		{
 			name: "update of a range", inserter: newItems(), sql: rangeUpdate,
 			want: []string{"that row: set after: [items]", "frequent scans", "expire", warning},
@@ -61,6 +64,7 @@ func TestOvertakingIsReported(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			mappings := []flush.Mapping{tt.inserter, sqlQueue("changes", tt.sql, tt.after...), sqlQueue("other", "SELECT :id")}
+			mappings[1].NoRow = tt.noRow
 			descriptions, err := flush.Describe(mappings)
 			require.NoError(t, err)
 
@@ -115,9 +119,9 @@ func TestAfterAdvisedForADeleteNamesTheUpdates(t *testing.T) {
 	}
 }
 
-func TestOvertakingIsDiagnosedUnlessTheKeyIsUnique(t *testing.T) {
+func TestAfterIsAdvisedUnlessTheKeyIsUnique(t *testing.T) {
 	t.Parallel()
-	for column, wantWarning := range map[string]bool{"id": false, "owner": true} {
+	for column, wantAdvice := range map[string]bool{"id": false, "owner": true} {
 		t.Run(column, func(t *testing.T) {
 			changes := sqlQueue("changes", "UPDATE items SET n = 1 WHERE "+column+" = :id")
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), newItems(), changes)
@@ -126,8 +130,8 @@ func TestOvertakingIsDiagnosedUnlessTheKeyIsUnique(t *testing.T) {
 			findings, err := env.NewEngine(env.Conn, nil).Diagnose(t.Context())
 
 			require.NoError(t, err)
-			hasWarning := slices.ContainsFunc(findings, func(f flush.Finding) bool { return f.Code == "order" && f.IsWarning })
-			assert.Equal(t, hasWarning, wantWarning, findings)
+			advisesAfter := func(f flush.Finding) bool { return f.Code == "order" && strings.Contains(f.Remedy, "set after") }
+			assert.Equal(t, slices.ContainsFunc(findings, advisesAfter), wantAdvice, findings)
 		})
 	}
 }
