@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -196,5 +197,60 @@ func TestReservedFormerNameLinksTwoNames(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		runs.assertNew(t, "")
 		assert.NotEqual(t, jobStatus(t, b.scheduler).Paused, nil)
+	})
+}
+
+// A tick in a time zone also marks the following hours as done, until a scheduler registers other times.
+func TestReservedFormerNameFollowsNewTimeZone(t *testing.T) {
+	t.Parallel()
+	inZone := func(runs *runLog, hoursEast int) Job {
+		when := Cron("0 3 * * *", time.FixedZone(fmt.Sprint("East", hoursEast), hoursEast*3600))
+		return runs.track("a", Job{Name: "new", FormerName: "old", ReserveFormerName: true, When: when}, time.Second)
+	}
+
+	for _, tt := range []struct {
+		name     string
+		isPaused bool
+		want     string
+	}{
+		{name: "next tick runs", want: "a 2h0m0s@2h0m0s"},
+		{name: "pause is kept", isPaused: true},
+	} {
+		runCase(t, tt.name, func(t *testing.T, server *fakeServer, runs *runLog) {
+			sleepUntil(59 * time.Minute)
+			before := startProcess(t, server, "a", noSkew, inZone(runs, 2))
+			sleepUntil(61 * time.Minute)
+			before.stop()
+			runs.assertNew(t, "a 1h0m0s@1h0m0s")
+			if tt.isPaused {
+				require.NoError(t, before.scheduler.Pause(t.Context(), "new", Pause{}))
+			}
+
+			sleepUntil(119 * time.Minute)
+			defer startProcess(t, server, "a", noSkew, inZone(runs, 1)).stop()
+			sleepUntil(121 * time.Minute)
+
+			runs.assertNew(t, tt.want)
+		})
+	}
+}
+
+// Editing a named crontab entry changes its former name, and reverting the edit brings the first one back.
+func TestReservedFormerNameLearnsTicksThatRanWithoutIt(t *testing.T) {
+	t.Parallel()
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		runUntil := func(end time.Duration, name, formerName string) {
+			job := Job{Name: name, FormerName: formerName, ReserveFormerName: formerName != "", When: Every(10 * time.Minute)}
+			p := startProcess(t, server, "a", noSkew, runs.track(name, job, time.Second))
+			sleepUntil(end)
+			p.stop()
+		}
+
+		runUntil(9*time.Minute, "new", "old")
+		runUntil(11*time.Minute, "new", "edited")
+		runUntil(12*time.Minute, "new", "old")
+		runUntil(21*time.Minute, "old", "")
+
+		runs.assertNew(t, "new 10m0s@10m0s, old 20m0s@20m0s")
 	})
 }

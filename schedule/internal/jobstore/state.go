@@ -96,11 +96,18 @@ func (s PauseChange) IsAfter(other PauseChange) bool {
 // IsPause reports whether s paused the job.
 func (s PauseChange) IsPause() bool { return strings.HasSuffix(s.field, " paused") }
 
-// WasResumed reports whether Since is the end of a pause.
-func (st *State) WasResumed() bool {
-	micros, isResume := strings.CutSuffix(st.PauseChange.field, " resumed")
-	return isResume && Millis(number(micros)/1000) == st.Since
+// Resumed returns when s resumed the job, or 0 if it didn't.
+func (s PauseChange) Resumed() Millis {
+	micros, isResume := strings.CutSuffix(s.field, " resumed")
+	if !isResume {
+		return 0
+	}
+
+	return Millis(number(micros) / 1000)
 }
+
+// WasResumed reports whether Since is the end of a pause.
+func (st *State) WasResumed() bool { return st.Since != 0 && st.PauseChange.Resumed() == st.Since }
 
 // A Retry holds a failed attempt's fencing token, and the time of the next attempt.
 type Retry struct {
