@@ -82,6 +82,7 @@ func jobStatuses() map[string]schedule.JobStatus {
 		"missed long ago":          {At: now.AddDate(-1, 0, 0), Missed: now},
 		"stalled":                  stalled(""),
 		"stalled and renamed":      stalled("summary"),
+		"long run":                 {Overruns: true, Running: running},
 		"killed processes":         {Latest: ended(schedule.OK, monitor.LeftoversKilled+": sleep")},
 	}
 }
