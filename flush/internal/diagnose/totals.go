@@ -95,7 +95,7 @@ func (c *addedColumn) compare(change *batch.Change, stored []any) {
 		return
 	}
 	c.reached++
-	c.example = fmt.Sprintf("%s holds %s, and its row %s", value.Show(change.Mark.Key), sentText, totalText)
+	c.example = fmt.Sprintf("%s holds %s, and its row %s", value.Show(change.Route.HideTokens(change.Mark.Key)), sentText, totalText)
 	if sent <= total*maxLead {
 		c.near++
 		c.largestNear = max(c.largestNear, total)

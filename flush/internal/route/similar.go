@@ -114,7 +114,7 @@ func (s SimilarKey) Wrap(pattern string) string {
 }
 
 // Describe says how the key differs from the pattern that the user has written. For a serialized key, it adds
-// the remedy.
+// the remedy. It omits the key's ID, which can be a secret such as a session token.
 func (s SimilarKey) Describe(pattern string) string {
 	difference := "the prefix " + strconv.Quote(s.Prefix)
 	switch {
@@ -124,7 +124,7 @@ func (s SimilarKey) Describe(pattern string) string {
 	case s.Prefix == `"`:
 		difference = "its quotes"
 	}
-	return fmt.Sprintf("no key matches %q, but %q differs only by %s", pattern, s.Key, difference)
+	return fmt.Sprintf("no key matches %q, but %q differs only by %s", pattern, s.Prefix+pattern+s.Suffix, difference)
 }
 
 // Remedy says how to make a mapping's pattern match the key. It returns "" if no pattern can.

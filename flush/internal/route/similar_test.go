@@ -15,6 +15,7 @@ func TestAdviceForASimilarKey(t *testing.T) {
 		"\xac\xed\x00\x05t\x00\x07views:7": "StringRedisSerializer",
 	} {
 		assert.Contains(t, views.AdviseSimilar(key), want, key)
+		assert.NotContains(t, views.AdviseSimilar(key), "views:7", "an ID can be a secret")
 	}
 
 	for _, key := range []string{"views:7", "reviews:7", "lockkeeper:views:7"} {

@@ -14,7 +14,7 @@ const maxExampleBytes = 200
 // Unmatched counts the keys that have a mapping's key prefix but match no mapping.
 type Unmatched struct {
 	Keys    int
-	Example string
+	Example string // see Route.HideTokens
 }
 
 // UnmatchedKeys examines the Redis keys that a scan finds but no mapping matches, because they may point to a
@@ -137,4 +137,8 @@ func isOwnKey(key, prefix string) bool {
 func (u *UnmatchedKeys) Reset() { clear(u.counts) }
 
 // Of returns the count of a mapping.
-func (u *UnmatchedKeys) Of(r *Route) Unmatched { return u.counts[r] }
+func (u *UnmatchedKeys) Of(r *Route) Unmatched {
+	unmatched := u.counts[r]
+	unmatched.Example = r.HideTokens(unmatched.Example)
+	return unmatched
+}
