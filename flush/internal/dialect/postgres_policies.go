@@ -35,15 +35,21 @@ const postgresHasRows = `EXISTS (
   SELECT FROM (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text))) AS r (id)
   WHERE pg_stat_get_live_tuples(id) > 0 OR (pg_relation_size(id) > 0 AND pg_stat_get_tuples_inserted(id) = 0))`
 
-// postgresRoleSwitchQuery tests whether the SQL in $1 may switch to a role that can update table $2. It looks for SET
-// ROLE or set_config('role', ...) in the user-defined functions that $1 calls, directly or through others. Since
-// PostgreSQL 16, a membership can forbid SET ROLE.
-const postgresRoleSwitchQuery = `WITH RECURSIVE called (source) AS (
+// postgresCalledSources defines the table "called". It has the SQL in $1, and the source of each user-defined function
+// that this calls, directly or through others.
+const postgresCalledSources = `WITH RECURSIVE called (source) AS (
   SELECT $1::text UNION SELECT pg_get_functiondef(p.oid)
   FROM called, regexp_matches(source, '([[:alnum:]_$]+)"?[[:space:]]*[(]', 'g') AS m, pg_proc AS p
   WHERE proname IN (m[1]::name, lower(m[1])::name) AND prokind IN ('f', 'p') AND pronamespace <> 'pg_catalog'::regnamespace)
-SELECT (bool_or(source ~* 'set[[:space:]]+((local|session)[[:space:]]+)?role')
-    OR bool_or(source ~* 'set_config') AND bool_or(source ~* '''role'''))
+`
+
+// postgresSwitchesRole is an aggregate over "called" that looks for SET ROLE or set_config('role', ...).
+const postgresSwitchesRole = `(bool_or(source ~* 'set[[:space:]]+((local|session)[[:space:]]+)?role')
+    OR bool_or(source ~* 'set_config') AND bool_or(source ~* '''role'''))`
+
+// postgresRoleSwitchQuery tests whether the SQL in $1 may switch to a role that can update table $2. Since PostgreSQL
+// 16, a membership can forbid SET ROLE.
+const postgresRoleSwitchQuery = postgresCalledSources + `SELECT ` + postgresSwitchesRole + `
   AND EXISTS (SELECT FROM pg_roles AS r, pg_class AS t WHERE t.oid = to_regclass($2::text)
     AND pg_has_role(session_user, r.oid, CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
     AND (rolsuper OR rolbypassrls OR pg_has_role(r.oid, relowner, 'USAGE') AND NOT relforcerowsecurity OR (

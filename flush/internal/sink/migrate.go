@@ -72,10 +72,24 @@ func (s *SQL) Migrate(ctx context.Context) error {
 	if err := s.createOwnTables(ctx); err != nil {
 		return s.explain(ctx, err)
 	}
+
+	// A failure must not stop a worker that migrates as it starts, as on a database that is briefly read-only. Each
+	// worker tries again, and logs the result.
+	_, _ = s.HideFromPublicAPI(ctx)
+
 	if err := s.createMappedTables(ctx); err != nil {
 		return s.explain(ctx, err)
 	}
 	return nil
+}
+
+// HideFromPublicAPI calls dialect.DB.HideFromPublicAPI for this job.
+func (s *SQL) HideFromPublicAPI(ctx context.Context) (revokes []string, err error) {
+	var statements []string
+	for _, r := range s.Routes {
+		statements = append(statements, r.SQL...)
+	}
+	return s.Tables.HideFromPublicAPI(ctx, s.DB, strings.Join(statements, "\n"))
 }
 
 func (s *SQL) createOwnTables(ctx context.Context) error {
