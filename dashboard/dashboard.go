@@ -20,8 +20,8 @@ type Config struct {
 	// served from other ports on that host can't perform actions.
 	Hosts []string
 
-	// OutputForAll lets every user see the output of runs. Output may contain secrets, so by default it is
-	// hidden from users that [WithUser] marks as read-only.
+	// OutputForAll lets every visitor see the output of runs. Output may contain secrets, so by default it is
+	// shown only to users that [WithUser] allows to act.
 	OutputForAll bool
 
 	// Logger records user actions. If nil, only warnings and errors are logged, to [lockkeeper.Client.Logger].
@@ -40,8 +40,12 @@ type Page struct {
 func New(locks *lockkeeper.Client, cfg Config) *Page {
 	collector := monitor.NewCollector(locks)
 	collector.Record()
-	log := cmp.Or(cfg.Logger, logging.Fallback(locks.Logger))
-	return &Page{collector, web.Handler(web.Config{Collector: collector, Hosts: cfg.Hosts, OutputForAll: cfg.OutputForAll, Log: log})}
+	settings := web.Config{Collector: collector, Hosts: cfg.Hosts, Log: cmp.Or(cfg.Logger, logging.Fallback(locks.Logger))}
+	if cfg.OutputForAll {
+		settings.OutputFor = web.Everyone
+	}
+
+	return &Page{collector, web.Handler(settings)}
 }
 
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.ServeHTTP(w, r) }

@@ -129,6 +129,10 @@ func TestAuthorizedUsersViewOutputAndStopRun(t *testing.T) {
 	waitForResponse(strict, viewer, "GET", "output", "requires the act role")
 	waitForResponse(open, viewer, "GET", "output", "12 invoices")
 
+	withoutUser := httptest.NewRecorder()
+	strict.ServeHTTP(withoutUser, httptest.NewRequestWithContext(ctx, "GET", jobURL+"output", nil))
+	assert.Contains(t, withoutUser.Body.String(), "Config.OutputForAll")
+
 	waitForResponse(strict, operator, "POST", "stop", "was asked to stop")
 	assert.ErrorIs(t, <-cause, schedule.ErrStopped)
 }

@@ -5,9 +5,9 @@
 //	defer page.Close()
 //	mux.Handle("/locks/", http.StripPrefix("/locks", page))
 //
-// Put the handler behind authentication: by default, anyone who can reach it can view everything,
-// including the output of runs. Use [WithUser] to identify users and allow actions. Users that it marks
-// as read-only see no output unless Config.OutputForAll is set.
+// Put the handler behind authentication: by default, anyone who can reach it can view everything except
+// the output of runs. Use [WithUser] to identify users and allow actions. Only users who may act see
+// output, unless Config.OutputForAll is set.
 //
 // The handler serves every endpoint in the manual except /metrics:
 // https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/monitoring.md

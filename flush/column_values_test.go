@@ -236,7 +236,7 @@ func TestAdviceFitsTheColumn(t *testing.T) {
 	for fields, advice := range map[string]string{
 		"id null n 1": ": write a value",
 		"n 1":         "correct the field in the mapping",
-		"id 7 n x":    ": correct it",
+		"id 7 n x":    ": write a valid value",
 	} {
 		t.Run(fields, func(t *testing.T) {
 			bad := mapper.Row(&rows.Item{Kind: rows.Hash, Key: "k", Fields: strings.Fields(fields)}, nil, make([]any, 2))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // listsJobs is a condition for waitUntil: the page has count rows of jobs, starting with the given names.
@@ -75,4 +76,35 @@ func isOnScreen(selector string) string {
 	const script = `((box) => box?.height > 0 && box.top >= 0 && box.bottom <= innerHeight)(
 		document.querySelector(%q)?.getBoundingClientRect())`
 	return fmt.Sprintf(script, selector)
+}
+
+func TestLockSearchMatchesSubstrings(t *testing.T) {
+	tab, env, dashboard := openReport(t)
+	for _, name := range []string{"shop:Orders:7", "shop:carts:7"} {
+		_, err := env.Locks.Mutex(name).Try(binarytest.Context(t))
+		require.NoError(t, err)
+	}
+
+	for search, want := range map[string]int{"orders": 1, "s:7": 2, "shop:c*": 1, "carts*": 0} {
+		perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, "/locks?match="+search)))
+		waitForCount(t, tab, "#locks form", 1)
+		waitForCount(t, tab, "#locks tbody tr", want)
+	}
+}
+
+func TestLongNamesWrapOnAPhone(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	startNightly(t, redis, `schedule: nightly
+jobs:
+  - {name: report, every: 24h, shell: 'true'}
+  - {name: export-the-invoices-of-all-enterprise-customers-eu-west, every: 24h, shell: 'true'}
+  - {name: export-the-invoices-of-all-enterprise-customers-us-east, every: 24h, shell: 'true'}
+`)
+
+	perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(serveWithUsers(t, redis), ownSite, "/")))
+
+	waitForCount(t, tab, "tr.job", 3)
+	waitUntil(t, tab, "no name is cut off", `[...document.querySelectorAll("tr.job th")].every((th) => th.scrollWidth <= th.clientWidth)`)
+	waitUntil(t, tab, "the page fits a phone", fitsPhone)
 }

@@ -83,6 +83,7 @@ func TestDashboardWorksUnderNginxSubpath(t *testing.T) {
 		typeReason(t, tab, "new disk")
 		pressButton(t, tab, "Pause")
 		waitForText(t, tab, "db/backup is paused until")
+		pressButton(t, tab, "Resume...")
 		pressButton(t, tab, "Resume")
 		waitForText(t, tab, "db/backup resumed")
 		waitUntil(t, tab, "the browser is still under "+path, isStyledSubpath)

@@ -3,6 +3,8 @@ package browsertest
 import (
 	"database/sql"
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -55,7 +57,7 @@ mappings:
 			pressButton(t, tab, "Retry")
 
 			waitForText(t, tab, "1 entry queued for retry")
-			waitUntil(t, tab, "the result is on screen, above the list", isOnScreen("#parked .result"))
+			waitUntil(t, tab, "the result is on screen, above the list", isOnScreen("#result")+" && "+isOnScreen("#parked h2"))
 			waitUntil(t, tab, "one entry stays parked", `document.querySelectorAll("#parked button").length === 1`)
 			assert.Equal(t, stateOf(1), "paid")
 			assert.Equal(t, stateOf(2), "shipped")
@@ -63,4 +65,35 @@ mappings:
 			waitForText(t, tab, "the row exists now")
 		})
 	}
+}
+
+// A consumed value has left Redis, so a later SET can't correct it.
+func TestFailedRetryNamesTheCommandThatDropsTheEntry(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	file := binarytest.WriteFile(t, "counters.yaml", `job: counters
+database: sqlite:`+t.TempDir()+`/news.db
+interval: 100ms
+max_parked: 100%
+mappings:
+  - {keys: "hits:{id}", source: string, take: true, table: articles, create: true,
+     key: {id: int64}, columns: {views: {type: int64, merge: add}}}
+`)
+	redis.Do(t, "SET", "hits:8", "abc")
+	binarytest.Start(t, nil, "flush", "run", "--migrate", "-f", file, "--redis", redis.URL()).WaitForLog("key parked")
+	redis.Do(t, "SET", "hits:8", "5")
+	perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(serveWithUsers(t, redis), ownSite, "/flush/counters")))
+	waitForText(t, tab, "A retry uses the stored value")
+
+	pressButton(t, tab, "Retry")
+
+	waitForCount(t, tab, "#result .mark.note", 1)
+	waitForText(t, tab, "failed again")
+	waitUntil(t, tab, "the page fits a phone", fitsPhone)
+
+	command := evaluate(t, tab, `document.querySelector(".parked code").innerText`)
+	paste := exec.CommandContext(t.Context(), "sh", "-c", `lockkeeper() { "$0" "$@" --yes; }; `+command, os.Getenv(binarytest.BinaryPath))
+	output, err := paste.CombinedOutput()
+	require.NoError(t, err, command, string(output))
+	waitForCount(t, tab, ".parked", 0)
 }

@@ -2,12 +2,14 @@ package browsertest
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -67,4 +69,43 @@ jobs:
 
 	click(t, tab, "#runs tbody:last-child a")
 	waitForOutput(firstPID + "\n")
+}
+
+func TestFailedRunStaysOnItsPage(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	file := startNightly(t, redis, "schedule: nightly\njobs: [{name: report, every: 24h, shell: 'echo pid $$; exit 3'}]")
+	trigger := []string{"schedule", "trigger", "-f", file, "--redis", redis.URL(), "report", "--wait"}
+	runBinary(t, trigger...)
+	perform(t, tab, chromedp.Navigate(binarytest.Serve(t, redis.URL()).URL))
+	click(t, tab, "#verdict h1 a")
+	waitForCount(t, tab, ".log", 1)
+	const logText = `document.querySelector(".log").innerText`
+	first := evaluate(t, tab, logText)
+
+	runBinary(t, trigger...)
+
+	waitForCount(t, tab, "#runs tbody", 2)
+	assert.Equal(t, evaluate(t, tab, logText), first)
+}
+
+func TestJobThatAwaitsARetryNeedsAttention(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	startNightly(t, redis, `schedule: nightly
+jobs:
+  - {name: report, every: 24h, retries: 1, retry_pause: 1h, shell: 'exit 3'}
+  - {name: healthy, every: 24h, shell: 'true'}
+`)
+	runBinary(t, "schedule", "trigger", "nightly/report", "--redis", redis.URL()).Assert(t, 0, "", "")
+	dashboard := binarytest.Serve(t, redis.URL())
+
+	perform(t, tab, chromedp.Navigate(dashboard.URL+"/?attention=true"))
+	waitForCount(t, tab, "tr.job", 1)
+	waitForText(t, tab, "RETRYING nightly/report failed")
+	click(t, tab, "#verdict h1 a")
+
+	waitForCount(t, tab, "#verdict h1 .mark.note", 1)
+	waitForText(t, tab, "RETRYING report failed and will retry in")
+	dashboard.WaitForResponse("/check/schedule/nightly/report", http.StatusOK, "OK: ")
 }

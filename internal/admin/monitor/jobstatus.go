@@ -20,6 +20,9 @@ func (j ScheduledJob) BriefStatus() Status {
 	return j.status(j.Schedule.mainState(j.Job.Name), history{}, Age{})
 }
 
+// AwaitsRetry reports whether the job's last attempt failed, and the next one hasn't started. That fails no check.
+func (j ScheduledJob) AwaitsRetry() bool { return !j.Job.Retry.IsZero() && j.Job.Running == nil }
+
 // status describes the job's main state. seen is how long the collector has seen the job in that state.
 func (j ScheduledJob) status(state State, h history, seen Age) Status {
 	runs := h.runs

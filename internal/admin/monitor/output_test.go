@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 func TestPrintableOutputEscapesEveryLine(t *testing.T) {
@@ -21,5 +22,31 @@ func TestOnlyColorCodesAreStripped(t *testing.T) {
 		{name: "plain text", output: "[31m", want: "[31m"},
 	} {
 		t.Run(tt.name, func(t *testing.T) { assert.Equal(t, StripColors(tt.output), tt.want) })
+	}
+}
+
+func TestOnlyACommandsErrorLosesItsOutput(t *testing.T) {
+	const tail = "\nDB_PASSWORD=hunter2\nexit code 1"
+	for name, reason := range map[string]string{
+		"exit code":           "exit code 3",
+		"retry":               "attempt 1 of 3: exit code 127: no such interpreter",
+		"timeout":             "exceeded its timeout of 1s: ended with exit code 143",
+		"killed":              "its scheduler was shut down: killed with SIGKILL after its grace period of 10s",
+		"killed, stored once": "the process that ran it was stopped: killed, since it did not end when it was told to",
+		"prompt":              "terminated because it waited for the terminal, probably to prompt for a password",
+		"stop with two lines": "ann asked to stop it (a\nb): ended with exit code 143",
+	} {
+		t.Run(name, func(t *testing.T) {
+			assert.Equal(t, RunWithoutOutput(schedule.Run{Error: reason + tail}).Error, reason)
+		})
+	}
+
+	for name, message := range map[string]string{
+		"joined errors": "row 1: invalid\nrow 2: invalid",
+		"os/exec":       "convert: exit status 1\nretry later",
+	} {
+		t.Run("Go job with "+name, func(t *testing.T) {
+			assert.Equal(t, RunWithoutOutput(schedule.Run{Error: message}).Error, message)
+		})
 	}
 }

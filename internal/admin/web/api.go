@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -16,12 +17,14 @@ import (
 const outageHeader = "Lockkeeper-Silent-Since"
 
 func (h *handler) status(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, h.collector.Overview(r.Context()))
+	o := *h.collector.Overview(r.Context())
+	o.Schedules = h.schedulesFor(r, o.Schedules)
+	writeJSON(w, http.StatusOK, &o)
 }
 
 func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 	if limit, ok := parseLimit(w, r, "limit", 1000, 10_000); ok {
-		locks, _ := h.readLocks(r, limit)
+		locks, _ := h.readLocks(r, cmp.Or(r.FormValue("match"), "*"), limit)
 		send(w, locks)
 	}
 }
@@ -37,16 +40,23 @@ func (h *handler) lock(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) schedules(w http.ResponseWriter, r *http.Request) {
-	send(w, h.collector.Schedules(r.Context()))
+	read := h.collector.Schedules(r.Context())
+	read.Value = h.schedulesFor(r, read.Value)
+	send(w, read)
 }
 
 func (h *handler) schedule(w http.ResponseWriter, r *http.Request) {
-	send(w, h.collector.Schedule(r.Context(), nameIn(r, "schedule")))
+	read := h.collector.Schedule(r.Context(), nameIn(r, "schedule"))
+	if read.Value != nil && !h.mayReadOutput(r) {
+		read.Value = read.Value.WithoutOutput()
+	}
+
+	send(w, read)
 }
 
 func (h *handler) runs(w http.ResponseWriter, r *http.Request) {
 	if limit, ok := parseLimit(w, r, "runs", 20, 1000); ok {
-		send(w, h.collector.Runs(r.Context(), nameIn(r, "schedule"), nameIn(r, "job"), limit))
+		send(w, h.readRunsFor(r, limit))
 	}
 }
 

@@ -26,8 +26,8 @@ type Config struct {
 	// [WithUser] to allow actions. It can be nil if only authorized viewers can reach the address.
 	Authenticate func(http.Handler) http.Handler
 
-	// OutputForAll lets read-only users see the output of runs.
-	OutputForAll bool
+	// OutputFor is who may see the output of runs.
+	OutputFor Audience
 
 	// Log records user actions. If nil, nothing is logged.
 	Log *slog.Logger
@@ -35,7 +35,7 @@ type Config struct {
 
 // Handler returns the handler for all routes.
 func Handler(cfg Config) http.Handler {
-	h := &handler{collector: cfg.Collector, log: cfg.Log, outputForAll: cfg.OutputForAll, triggering: make(chan struct{}, 1)}
+	h := &handler{collector: cfg.Collector, log: cfg.Log, outputFor: cfg.OutputFor, triggering: make(chan struct{}, 1)}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
 	}
@@ -99,11 +99,11 @@ func Handler(cfg Config) http.Handler {
 
 // A handler serves the collector's data.
 type handler struct {
-	collector    *monitor.Collector
-	log          *slog.Logger
-	outputForAll bool
-	results      results
-	triggering   chan struct{} // a semaphore that serializes triggers
+	collector  *monitor.Collector
+	log        *slog.Logger
+	outputFor  Audience
+	results    results
+	triggering chan struct{} // a semaphore that serializes triggers
 }
 
 // guard rejects requests for unknown hostnames, and sets headers that prevent caching and framing.

@@ -39,14 +39,15 @@ func TestRepeatedCancelReportsTheCancellation(t *testing.T) {
 	require.NoError(t, err)
 	_, err = observer.Trigger(t.Context(), "report", schedule.Request{By: "bob"})
 	require.NoError(t, err)
-	page := s.open("/schedules/nightly/-?job=report")
-	page.press("Cancel trigger", 1).requireText("canceled the run of report")
+	const path = "/schedules/nightly/-?job=report"
+	first, second, third := s.open(path), s.open(path), s.open(path)
+	first.press("Cancel trigger", 1).requireText("canceled the run of report")
 
-	page.press("Cancel trigger", 1).requireText("that run of report was already canceled")
+	second.press("Cancel trigger", 1).requireText("that run of report was already canceled")
 
 	_, err = observer.Trigger(t.Context(), "report", schedule.Request{By: "eve"})
 	require.NoError(t, err)
-	page.press("Cancel trigger", 1).requireText("was already canceled", "by eve, and that run will still start",
+	third.press("Cancel trigger", 1).requireText("was already canceled", "by eve, and that run will still start",
 		"to cancel it: &#34;Cancel trigger&#34; on the job&#39;s page")
 }
 

@@ -77,6 +77,30 @@ func (p *page) filterJobs(query url.Values) {
 	p.States, p.OmittedStates = shortenBanner(p.States)
 }
 
+// stateRetrying exists only on pages. Checks and JSON report a job that awaits a retry as OK.
+const stateRetrying = "RETRYING"
+
+// withRetries adds a notice to a banner's states for each otherwise healthy job that awaits a retry.
+func withRetries(states []monitor.State, schedules ...*monitor.Schedule) []monitor.State {
+	var notices []monitor.State
+	for _, s := range schedules {
+		for i := range s.Jobs {
+			j := monitor.ScheduledJob{Schedule: s, Job: &s.Jobs[i]}
+			if j.AwaitsRetry() && j.BriefStatus().State == monitor.StateOK {
+				what := s.Schedule + "/" + s.DescribeHealthyJob(j.Job)
+				notices = append(notices, monitor.State{Name: stateRetrying, Text: what, Kind: "schedule", Of: s.Schedule, Job: j.Job.Name})
+			}
+		}
+	}
+
+	if notices == nil {
+		return states
+	}
+
+	states = slices.DeleteFunc(states, func(s monitor.State) bool { return s.Mark() == monitor.MarkGood })
+	return append(states, notices...)
+}
+
 // shortenBanner keeps a mass failure from pushing the jobs off the screen. It omits only states whose jobs the
 // "needs attention" filter lists, and keeps at least one state of each name.
 func shortenBanner(states []monitor.State) (shown []monitor.State, omitted int) {
@@ -186,12 +210,14 @@ func (f *jobFilter) matchingJobs(s *monitor.Schedule) (jobs []*jobRow) {
 	}
 
 	for i := range s.Jobs {
-		j := &s.Jobs[i]
-		if u := max(shared, byJob[j.Name]); f.matches(s.Schedule+"/"+j.Name, u) {
-			jobs = append(jobs, &jobRow{
-				row:          row{ID: "job-" + s.Schedule + "/" + j.Name, urgency: u},
-				ScheduledJob: monitor.ScheduledJob{Schedule: s, Job: j},
-			})
+		j := monitor.ScheduledJob{Schedule: s, Job: &s.Jobs[i]}
+		u := max(shared, byJob[j.Job.Name])
+		if j.AwaitsRetry() {
+			u = max(u, noteworthy)
+		}
+
+		if f.matches(j.FullName(), u) {
+			jobs = append(jobs, &jobRow{row: row{ID: "job-" + j.FullName(), urgency: u}, ScheduledJob: j})
 		}
 	}
 

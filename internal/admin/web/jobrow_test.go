@@ -36,17 +36,18 @@ func (s *site) openAsViewer(path string) string {
 func TestRowsOfferOnlyWhatTheUserMayDo(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name                 string
-		mayAct, outputForAll bool
-		links, buttons       int
+		name           string
+		mayAct         bool
+		outputFor      web.Audience
+		links, buttons int
 	}{
 		{name: "operator", mayAct: true, links: 2, buttons: 4},
 		{name: "viewer"},
-		{name: "viewer of output", outputForAll: true, links: 2},
+		{name: "viewer of output", outputFor: web.Everyone, links: 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t, func(cfg *web.Config) { cfg.OutputForAll = tt.outputForAll })
+			s := newSite(t, func(cfg *web.Config) { cfg.OutputFor = tt.outputFor })
 			s.addJob("report", "every 1h0m0s")
 			s.addRun("report", 1, "ok")
 			s.addRun("report", 2, "failed")
@@ -60,7 +61,7 @@ func TestRowsOfferOnlyWhatTheUserMayDo(t *testing.T) {
 
 			assert.Contains(t, body, "1 of the last 2 runs were not ok")
 			assert.Equal(t, strings.Count(body, `class="plot"`), 2, "plots")
-			assert.Equal(t, strings.Count(body, "report?run="), tt.links, "links to output")
+			assert.Equal(t, strings.Count(body, `<a id="bar-`), tt.links, "links to output")
 			assert.Equal(t, strings.Count(body, `name="back"`), tt.buttons, "buttons")
 		})
 	}
@@ -108,7 +109,7 @@ func TestCommandIsShownOnlyWithoutItsButton(t *testing.T) {
 		{name: "flush job", path: "/flush/players", command: "lockkeeper flush resume"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			assert.NotContains(t, s.open(tt.path).requireText("<button>Resume<").body, tt.command)
+			assert.NotContains(t, s.open(tt.path).requireText("<button>Resume...<").body, tt.command)
 			assert.Contains(t, s.openAsViewer(tt.path), tt.command)
 		})
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
+	"unicode"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/admin/foreign"
@@ -32,17 +34,17 @@ type locksPage struct {
 const maxLocks = 500
 
 // readLocks returns the locks that match a request, with notes on why some may be missing.
-func (h *handler) readLocks(r *http.Request, limit int) (locks monitor.Reading[[]monitor.Lock], notes []string) {
-	pattern := cmp.Or(r.FormValue("match"), "*")
+func (h *handler) readLocks(r *http.Request, pattern string, limit int) (locks monitor.Reading[[]monitor.Lock], notes []string) {
 	if !asksForForeign(r) {
 		return h.collector.Match(r.Context(), pattern, limit), nil
 	}
 
-	// Key names can contain secrets such as session IDs, so listing arbitrary keys needs the same access as reading
-	// output.
-	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasLiteralPrefix(pattern) && h.mayReadOutput(r)}
+	// Key names can contain secrets such as session IDs, so read-only users can list arbitrary keys only if they may
+	// read output.
+	mayListAnyKey := max(h.outputFor, Anonymous).includes(r)
+	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasLiteralPrefix(pattern) && mayListAnyKey}
 	switch known := "only Redisson, ShedLock and Symfony locks are detected automatically; "; {
-	case !h.mayReadOutput(r):
+	case !mayListAnyKey:
 		notes = []string{known + "listing other keys requires the act role, because key names can contain secrets"}
 	case !search.AnyKey:
 		notes = []string{known + "for redis-py and other libraries, search by key prefix, such as lock:*"}
@@ -62,8 +64,32 @@ func (h *handler) readLock(r *http.Request) monitor.Reading[lockkeeper.Queue] {
 	return h.collector.Lock(r.Context(), nameIn(r, "name"))
 }
 
+// searchPattern returns the glob for a search. Text without wildcards matches a substring in any case, like the job
+// filter.
+func searchPattern(search string) string {
+	if strings.ContainsAny(search, `*?[\`) {
+		return search
+	}
+
+	pattern := []byte("*")
+	for _, b := range []byte(strings.TrimSpace(search)) { // Redis matches bytes, so only ASCII letters can have a class
+		if lower := unicode.ToLower(rune(b)); 'a' <= lower && lower <= 'z' {
+			pattern = fmt.Appendf(pattern, "[%c%c]", lower, unicode.ToUpper(lower))
+		} else {
+			pattern = append(pattern, b)
+		}
+	}
+
+	return string(pattern) + "*"
+}
+
 func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
-	locks, notes := h.readLocks(r, maxLocks)
+	pattern := cmp.Or(r.FormValue("match"), "*")
+	if !asksForForeign(r) { // most foreign locks are found only by their key prefix
+		pattern = searchPattern(pattern)
+	}
+
+	locks, notes := h.readLocks(r, pattern, maxLocks)
 	show(h, w, r, &page{Title: "Locks", Body: "locks", IsForeign: asksForForeign(r)}, locks, func(p *page, list []monitor.Lock) {
 		p.Data = &locksPage{r.FormValue("match"), list, len(list) == maxLocks, notes}
 		p.States = []monitor.State{{Name: monitor.StateOK, Text: text.Count(len(list), "lock is held", "locks are held")}}

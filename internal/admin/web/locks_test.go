@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	formPattern  = regexp.MustCompile(`(?s)<form method="(\w+)"(?: action="([^"]*)")?>(.*?)<button[^>]*>([^<]*)</button>`)
+	formPattern  = regexp.MustCompile(`(?s)<form method="(\w+)"(?: action="([^"]*)")?[^>]*>(.*?)<button[^>]*>([^<]*)</button>`)
 	inputPattern = regexp.MustCompile(`<input type="hidden" name="(\w+)" value="([^"]*)">`)
 )
 

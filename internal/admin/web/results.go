@@ -1,10 +1,13 @@
 package web
 
 import (
-	"crypto/rand"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
 // A result is the outcome of an action.
@@ -13,43 +16,82 @@ type result struct {
 	Text string `json:"text"`
 }
 
-// results stores recent action results for display after a redirect. The URL carries a random token rather than the
-// text, so that a crafted link can't inject a message into the page.
-type results struct {
-	mu   sync.Mutex
-	list []storedResult
+// An outcome is a result for a page.
+type outcome struct {
+	Text   string
+	Mark   monitor.Mark
+	At     time.Time
+	status int // the HTTP status code
 }
 
-type storedResult struct {
-	token string
-	result
+// results stores the outcomes of recent actions by the one-time tokens of their forms. After a redirect, the URL carries
+// the token rather than the text, so that a crafted link can't inject a message into the page.
+type results struct {
+	mu   sync.Mutex
+	list []*submission
+}
+
+// A submission is a form that was sent at least once.
+type submission struct {
+	token, user string
+	once        sync.Once
+	outcome     outcome
+	unseen      *outcome // set until a page has shown the outcome
 }
 
 const maxResults = 200
 
-func (s *results) add(r result) (token string) {
+// once calls perform unless the user has sent this token before, as a double click does. A repeated request waits for the
+// first, and gets its outcome.
+func (s *results) once(token, user string, perform func() outcome) outcome {
+	form := s.submit(token, user)
+	form.once.Do(func() { form.outcome = perform() })
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	token = rand.Text()
-	s.list = append(s.list, storedResult{token, r})
-	s.list = s.list[max(0, len(s.list)-maxResults):]
-	return token
+	form.unseen = &form.outcome
+	return form.outcome
 }
 
-// of returns the result for the request's token, or nil.
-func (s *results) of(r *http.Request) *result {
+func (s *results) submit(token, user string) *submission {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if form := s.find(token, user); form != nil {
+		return form
+	}
+
+	form := &submission{token: token, user: user}
+	s.list = append(s.list, form)
+	s.list = s.list[max(0, len(s.list)-maxResults):]
+	return form
+}
+
+// take returns the outcome for the request's token, or nil. It does so only once, because the outcome may no longer be
+// true when the page is reloaded.
+func (s *results) take(r *http.Request) *outcome {
 	token := r.FormValue("result")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for i := range s.list {
-		if s.list[i].token == token {
-			return &s.list[i].result
-		}
+	form := s.find(token, userOf(r.Context()).Name)
+	if form == nil {
+		return nil
 	}
 
-	return nil
+	unseen := form.unseen
+	form.unseen = nil
+	return unseen
+}
+
+func (s *results) find(token, user string) *submission {
+	i := slices.IndexFunc(s.list, func(form *submission) bool { return form.token == token && form.user == user })
+	if i < 0 {
+		return nil
+	}
+
+	return s.list[i]
 }
 
 // wantsPage reports whether the client accepts HTML, as browsers do.

@@ -158,6 +158,12 @@ func (a *App) Connect() (*Server, error) {
 	return s, nil
 }
 
+// IsOpenToHost reports whether any user of this host could connect in the same way, without a credential.
+func (s *Server) IsOpenToHost() bool {
+	_, password := s.login.credentials()
+	return password == "" && s.server.Network != "unix" && s.flags.certFile == ""
+}
+
 // universalOptions returns the options for a Sentinel or cluster client.
 func (s *Server) universalOptions() *redis.UniversalOptions {
 	o := s.server

@@ -25,7 +25,7 @@ func (e *environment) serve(ctx context.Context) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var server sync.WaitGroup
 	server.Go(func() {
-		if err := web.Serve(ctx, listener, web.Handler(web.Config{Collector: collector})); err != nil {
+		if err := web.Serve(ctx, listener, web.Handler(web.Config{Collector: collector, OutputFor: web.Anonymous})); err != nil {
 			e.app.Log.Warn("the dashboard has stopped", "error", err)
 		}
 	})

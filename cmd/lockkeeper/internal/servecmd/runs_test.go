@@ -58,13 +58,41 @@ jobs:
 	clitest.Serve(t, env.Server.URL(), "--users", env.Users, "--output-for-all").As(bob).
 		WaitForResponse(output, http.StatusOK, "<b>secret")
 	reads, _ := documentedPermissions(t)
-	clitest.Serve(t, clitest.CreateUser(t, env.Server, reads...)).WaitForResponse(output, http.StatusOK, "<b>secret")
+	withPassword := clitest.CreateUser(t, env.Server, reads...)
+	clitest.Serve(t, withPassword).WaitForResponse(output, http.StatusForbidden, "--output-for-all")
+	clitest.Serve(t, withPassword, "--output-for-all").WaitForResponse(output, http.StatusOK, "<b>secret")
 
 	server.As(bob).AssertAction(http.StatusForbidden, "bob has read-only access", job+"stop", nil)
 	page.AssertAction(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
 	form := url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}}
 	page.AssertAction(http.StatusOK, "was asked to stop", job+"stop", form)
 	page.WaitForResponse(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
+}
+
+// Both users share the server's cache, so they take turns.
+func TestOnlyOperatorsSeeTheLastLinesOfAFailedRun(t *testing.T) {
+	t.Parallel()
+	redis := redistest.Start(t)
+	file := clitest.WriteFile(t, "daily.yaml", `schedule: daily
+jobs:
+  - {name: sync, every: 24h, shell: 'echo hunter$((1 + 1)); exit 3'}
+`)
+	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", redis.URL())
+	server := clitest.Serve(t, redis.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText))
+	server.As(ann).WaitForResponse("/check/schedule/daily/sync", http.StatusOK, "OK")
+	server.As(ann).AssertAction(http.StatusOK, "was triggered", "schedules/daily/jobs/sync/trigger", nil)
+
+	for _, path := range []string{
+		"/schedules/daily/sync", "/api/v1/status", "/api/v1/schedules", "/api/v1/schedules/daily",
+		"/api/v1/schedules/daily/jobs/sync/runs",
+	} {
+		assert.NotContains(t, server.As(bob).WaitForResponse(path, http.StatusOK, "exit code 3"), "hunter2", path)
+		assert.Contains(t, server.As(ann).WaitForResponse(path, http.StatusOK, "exit code 3"), "hunter2", path)
+	}
+
+	for _, path := range []string{"/", "/schedules/daily"} {
+		assert.NotContains(t, server.As(bob).WaitForResponse(path, http.StatusOK, "exit code 3"), "hunter2", path)
+	}
 }
 
 func TestRunOfDeadSchedulerIsShownAsLostWithoutDuration(t *testing.T) {

@@ -4,6 +4,11 @@
 const choice = document.getElementById("every");
 let timer;
 let isLoading = false;
+let submittedAt = -Infinity;
+let hasAccess = true;
+
+// keyOf identifies a node among its siblings, or returns nothing if only its position does.
+const keyOf = (node) => node.id || node.dataset?.key;
 
 // patch updates one node to match another. It leaves unchanged parts alone to preserve focus, selection and scroll
 // position.
@@ -21,10 +26,12 @@ function patch(old, now) {
 	if (old.nodeName === "DETAILS") now.open = old.open; // preserve the user's choice
 	for (const { name } of [...old.attributes]) if (!now.hasAttribute(name)) old.removeAttribute(name);
 	for (const { name, value } of now.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-	const rows = new Map([...old.children].filter((child) => child.id).map((child) => [child.id, child]));
+	const rows = new Map([...old.children].filter(keyOf).map((child) => [keyOf(child), child]));
+	const keys = new Set([...now.children].map(keyOf));
+	for (const [key, row] of rows) if (!keys.has(key)) row.remove(); // moving its siblings instead would blur them
 	let next = old.firstChild;
 	for (const child of [...now.childNodes]) {
-		const same = child.id ? rows.get(child.id) : next && !next.id ? next : null;
+		const same = keyOf(child) ? rows.get(keyOf(child)) : next && !keyOf(next) ? next : null;
 		if (!same) {
 			old.insertBefore(child, next);
 			continue;
@@ -48,23 +55,35 @@ function refreshURL() {
 	return url;
 }
 
+// showWarning replaces the status banner, and marks the rest of the page as outdated.
+function showWarning(title, remedy) {
+	document.body.className = "old";
+	document.title = title;
+	const warning = document.createElement("h1");
+	warning.textContent = `${title}. Showing the state as of ${document.getElementById("clock").textContent}${remedy}`;
+	document.getElementById("verdict").replaceChildren(warning);
+	document.getElementById("redis").textContent = "";
+}
+
 async function refresh() {
-	if (isLoading) return;
+	if (isLoading || !hasAccess) return;
 	isLoading = true;
 	try {
-		const response = await fetch(refreshURL(), { signal: AbortSignal.timeout(10000) });
+		const headers = { "X-Requested-With": "fetch" }; // a login prompt would hold up the response
+		const response = await fetch(refreshURL(), { headers, signal: AbortSignal.timeout(10000) });
+		if (response.status === 401 || response.status === 403) {
+			hasAccess = false; // further requests would count as failed logins
+			showWarning("YOUR ACCESS HAS ENDED", ". Reload the page to log in again.");
+			return;
+		}
 		const page = new DOMParser().parseFromString(await response.text(), "text/html");
 		if (!page.getElementById("main")) throw new Error(response.statusText);
+		if (performance.now() - submittedAt < 2000) return; // a second click must send the same one-time token
 		document.title = page.title;
 		document.body.className = page.body.className;
 		for (const id of ["verdict", "pages", "redis", "clock", "main"]) patch(document.getElementById(id), page.getElementById(id));
 	} catch {
-		document.body.className = "old";
-		document.title = "NO ANSWER FROM THE SERVER";
-		const warning = document.createElement("h1");
-		warning.textContent = `NO ANSWER FROM THE SERVER. Showing the state as of ${document.getElementById("clock").textContent} while reconnecting.`;
-		document.getElementById("verdict").replaceChildren(warning);
-		document.getElementById("redis").textContent = "";
+		showWarning("NO ANSWER FROM THE SERVER", " while reconnecting.");
 	} finally {
 		isLoading = false;
 		scheduleRefresh();
@@ -85,6 +104,11 @@ document.addEventListener("keydown", (event) => {
 	event.preventDefault();
 	const links = [...event.target.parentNode.querySelectorAll("a")];
 	links[links.indexOf(event.target) + step]?.focus();
+});
+document.addEventListener("submit", () => (submittedAt = performance.now()));
+// The second half of a double click can reach the next page, whose forms have new tokens.
+document.addEventListener("click", (event) => {
+	if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
 });
 document.addEventListener("visibilitychange", () => {
 	if (!document.hidden && Number(choice.value) > 0) refresh();
