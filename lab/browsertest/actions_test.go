@@ -81,14 +81,32 @@ func TestDoubleClickActsOnce(t *testing.T) {
 	waitForCount(t, tab, "#actions tbody tr", 2)
 }
 
+// The confirmation has no page.js, like any page that has only just appeared.
 func TestSecondClickOnTheNextPageIsIgnored(t *testing.T) {
 	tab, _, _ := openReport(t)
-	waitUntil(t, tab, "the script has run", `document.readyState === "complete"`)
+	pressButton(t, tab, "Pause...")
+	waitForCount(t, tab, "#question button", 1)
 
 	isSent := evaluate(t, tab, `String(document.querySelector("form[method=post] button")
 		.dispatchEvent(new MouseEvent("click", {detail: 2, bubbles: true, cancelable: true})))`)
 
 	assert.Equal(t, isSent, "false")
+}
+
+func TestFormActsAgainAfterBack(t *testing.T) {
+	tab, env, _ := openReport(t)
+	pressButton(t, tab, "Pause...")
+	typeReason(t, tab, "new disk")
+	pressButton(t, tab, "Pause")
+	waitForText(t, tab, "report is paused until")
+	runBinary(t, "schedule", "resume", "nightly/report", "--redis", env.Server.URL()).Assert(t, 0, "", "")
+
+	evaluate(t, tab, `history.back(), ""`)
+	typeReason(t, tab, "another disk")
+	pressButton(t, tab, "Pause")
+
+	waitForText(t, tab, "another disk")
+	waitForText(t, tab, "Resume...")
 }
 
 func TestFocusedPauseButtonNeverResumes(t *testing.T) {

@@ -106,10 +106,6 @@ document.addEventListener("keydown", (event) => {
 	links[links.indexOf(event.target) + step]?.focus();
 });
 document.addEventListener("submit", () => (submittedAt = performance.now()));
-// The second half of a double click can reach the next page, whose forms have new tokens.
-document.addEventListener("click", (event) => {
-	if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
-});
 document.addEventListener("visibilitychange", () => {
 	if (!document.hidden && Number(choice.value) > 0) refresh();
 	else scheduleRefresh();
