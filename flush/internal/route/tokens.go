@@ -25,3 +25,13 @@ func (r *Route) HideTokens(key string) string {
 		return "*"
 	})
 }
+
+// HideTokensIn is like HideTokens for a message about the key, which may quote its ID.
+func (r *Route) HideTokensIn(message, key string) string {
+	for _, segment := range longSegment.FindAllString(strings.TrimPrefix(key, r.keyPrefix()), -1) {
+		if !plainWords.MatchString(segment) {
+			message = strings.ReplaceAll(message, segment, "*")
+		}
+	}
+	return message
+}

@@ -116,7 +116,7 @@ func (s *mappingScan) ignoreUnknown(members []string) {
 	if s.result.Ignored == 0 && len(members) > 0 {
 		s.result.WhyIgnored = fmt.Sprintf(
 			"member %q of set %q is not a Redis key or ID of any mapping that uses the set",
-			members[0], s.route.ChangedSet)
+			s.route.HideTokens(members[0]), s.route.ChangedSet)
 	}
 	s.result.Ignored += len(members)
 }
@@ -125,7 +125,7 @@ func (s *mappingScan) ignoreUnknown(members []string) {
 func (s *mappingScan) ignoreUnconfirmed(keys []string) {
 	s.result.Ignored += len(keys)
 	s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q",
-		s.route.ChangedSet, keys[0], s.route.Mapper.Keys.Text)
+		s.route.ChangedSet, s.route.HideTokens(keys[0]), s.route.Mapper.Keys.Text)
 }
 
 // searchForAnyKey reports whether any mapping that uses the set has a Redis key. It tries likelyKeys before it walks
