@@ -26,8 +26,10 @@ const (
 func (m *mapping) fillForm() (string, error) {
 	f := &form{width: m.Width}
 	f.set("mappings:", "")
-	f.set("  - keys: "+scalar(m.keyPattern.format(m.fieldsOf(keyPart))),
-		fmt.Sprintf("such as %s (%d sampled)", quote(m.redisKeys[0].Name), len(m.redisKeys)))
+	pattern := m.keyPattern.format(m.fieldsOf(keyPart))
+	prefix, _, _ := strings.Cut(pattern, "{")
+	example := route.HideTokens(m.redisKeys[0].Name, prefix) // the file will be committed
+	f.set("  - keys: "+scalar(pattern), fmt.Sprintf("such as %s (%d sampled)", quote(example), len(m.redisKeys)))
 
 	f.indent = mappingIndent
 	m.printExcept(f)

@@ -15,8 +15,11 @@ var (
 
 // HideTokens returns a Redis key as an example for a report, with * in place of each part that may be a secret, such as
 // a session ID. The mapping's own prefix stays.
-func (r *Route) HideTokens(key string) string {
-	rest := strings.TrimPrefix(key, r.keyPrefix())
+func (r *Route) HideTokens(key string) string { return HideTokens(key, r.keyPrefix()) }
+
+// HideTokens is Route.HideTokens for a key that has no mapping yet.
+func HideTokens(key, keyPrefix string) string {
+	rest := strings.TrimPrefix(key, keyPrefix)
 	prefix := strings.TrimSuffix(key, rest)
 	return prefix + longSegment.ReplaceAllStringFunc(rest, func(segment string) string {
 		if plainWords.MatchString(segment) {

@@ -170,6 +170,15 @@ func TestInitSamplesEveryClusterNode(t *testing.T) {
 		Assert(t, cli.ExitOK, "player:*  hash  150", "")
 }
 
+func TestInitKeepsTokensOutOfTheFile(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	server.Do(t, "HSET", "session:0123456789abcdef", "user_id", "4")
+
+	clitest.Run(t, "flush", "init", "--redis", server.URL(), "--keys", "session:{token}").
+		Assert(t, cli.ExitOK, `such as "session:*"`, "")
+}
+
 func TestInitWrapsOnlyComments(t *testing.T) {
 	t.Parallel()
 	const (
