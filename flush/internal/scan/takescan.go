@@ -22,6 +22,8 @@ type takeScan struct {
 	found      int       // number of consumed items, plus keys that couldn't be consumed
 	idle       int       // number of counters at 0, and streams without a new entry
 
+	ignoredTime time.Duration // the time that the consumer spent reading names that don't match
+
 	requested      bool  // an operator waits for the scan
 	requestAtStart int64 // the latest scan request when this scan began
 }
@@ -102,9 +104,10 @@ func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 }
 
 // excludeIdleItemsFromWait reduces s.waited, the time spent waiting for the consumer, to the database's share of it.
-// Idle items load only Redis, so they must not shorten the cooldown as database writes do. If the scan waited for 10 s
-// and 90 of 100 items were idle, s.waited becomes 1 s.
+// Idle and ignored items load only Redis, so they must not shorten the cooldown as database writes do. If the scan
+// waited for 10 s and 90 of 100 items were idle, s.waited becomes 1 s.
 func (s *takeScan) excludeIdleItemsFromWait() {
+	s.waited = max(0, s.waited-s.ignoredTime)
 	if s.idle > 0 {
 		total := s.found + s.idle
 		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(total))
@@ -188,6 +191,7 @@ func (s *takeScan) isSuperseded() bool {
 func (s *takeScan) countTask(task *take.Task) {
 	s.found += task.Found
 	s.idle += task.Idle
+	s.ignoredTime += task.IgnoredTime
 	s.result.Ignored += task.Ignored
 	s.result.WhyIgnored = cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
 }

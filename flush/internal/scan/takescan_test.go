@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,4 +56,22 @@ func TestGrowingQueueStillReportsBacklogAfterSweep(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, s.Backlogs[0].Entries, 1000)
 	assert.GreaterOrEqual(t, s.Oldest, time.Second)
+}
+
+func TestReadingIgnoredFieldsLengthensTheCooldown(t *testing.T) {
+	t.Parallel()
+	// Nine times readTime exceeds the five intervals after which the status reports the sleep.
+	const interval, readTime = 200 * time.Millisecond, 200 * time.Millisecond
+	views := flushtest.ViewCounts()
+	views.Keys = "views:{day}"
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), views).CreatePosts()
+	env.Do("HSET", "views:1", "page_1", 1)
+	conn := &spyConn{NoDeadlineConn: env.Conn, key: "views:1", onRequest: func() { time.Sleep(readTime) }}
+
+	startWorkerOn(env, conn, interval)
+
+	env.WaitForStatus("the worker sleeps after the scan", func(s flush.Status) bool {
+		return len(s.Members) == 1 && len(s.Members[0].Scans) == 1 &&
+			strings.Contains(s.Members[0].Scans[0].Advice, "the worker sleeps")
+	})
 }
