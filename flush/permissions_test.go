@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -36,9 +37,18 @@ func workerPermissions(t *testing.T) []string {
 var lockPermissions = strings.Fields(
 	"~lockkeeper:* +eval +evalsha +time +get +set +exists +zadd +zrem +zrange +zcard +hset +hget +hdel +hello +ping")
 
+// permissionMappings returns a mapping for each type, and one that looks up the digest of a key that has disappeared.
+func permissionMappings() []flush.Mapping {
+	return append(flushtest.PlayerKeysOfEachType(), flush.Mapping{
+		Keys: "player:{id}:fields", Each: &flush.Each{Name: "{name}"}, Scan: time.Hour, Recheck: time.Hour,
+		Table: "player_fields", Create: true,
+		Key: flushtest.Columns("id int64", "name text"), Columns: flushtest.Columns("n int64 value"),
+	})
+}
+
 func TestDocumentedWorkerPermissionsSuffice(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), permissionMappings()...)
 	assert.NoError(t, runWithPermissions(env, slices.Concat(lockPermissions, workerPermissions(t))))
 }
 
@@ -63,6 +73,7 @@ func runWithPermissions(env *flushtest.Env, permissions []string) error {
 	env.Do("SADD", env.Keys().Changed, "player:1:hash")
 	env.Do("SADD", env.Keys().Deleted, "player:9:hash")
 	env.Do("HSET", env.Keys().Digests("player_hash"), "player:8:hash", "digest")
+	env.Do("HSET", env.Keys().Digests("player_fields"), "player:8:fields", "digest")
 	for _, change := range [][]string{
 		{"2:string", "SET", "text"}, {"3:set", "SADD", "a"}, {"4:zset", "ZADD", "1", "a"},
 		{"5:list", "RPUSH", "a"}, {"6:stream", "XADD", "*", "f", "v"}, {"7:set", "SET", "of another type"},
@@ -87,7 +98,7 @@ func exerciseEngine(env *flushtest.Env, e *flush.Engine) error {
 	}
 
 	errs := []error{err}
-	for _, m := range flushtest.PlayerKeysOfEachType() {
+	for _, m := range permissionMappings() {
 		_, err := e.Scan(ctx, m.Table)
 		errs = append(errs, err)
 	}
@@ -110,6 +121,7 @@ func runOperatorCommands(env *flushtest.Env, ctx context.Context, e *flush.Engin
 	errs = append(errs, err)
 	_, err = s.Pass(ctx)
 	errs = append(errs, err)
+	env.Do("SADD", env.Keys().Changed, "player:1:hash") // verify looks into this set unless it is empty
 	_, err = e.Verify(ctx, env.Sink, flush.VerifyOptions{})
 	errs = append(errs, err)
 
@@ -126,7 +138,7 @@ func runOperatorCommands(env *flushtest.Env, ctx context.Context, e *flush.Engin
 
 func TestEachWorkerPermissionIsNeeded(t *testing.T) {
 	t.Parallel()
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), permissionMappings()...)
 	for _, permission := range workerPermissions(t) {
 		all := slices.Concat(lockPermissions, workerPermissions(t))
 		rest := slices.DeleteFunc(all, func(p string) bool { return p == permission })

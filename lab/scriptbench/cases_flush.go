@@ -106,6 +106,7 @@ func chunkCases(l *limits) []benchCase {
 			keys: perKey(digestKeys, bulk), args: slices.Repeat([]string{"D"}, bulk), wantPrefix: strconv.Itoa(bulk)},
 		{script: ledgerDir + "/lua/marked.lua", what: rig.Thousands(bulk) + " keys", fill: data(bulk),
 			keys: perKey([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, bulk), wantPrefix: "[1 1"},
+		{script: ledgerDir + "/lua/exists.lua", what: rig.Thousands(bulk) + " keys", fill: data(bulk), keys: perKey(nil, bulk), wantPrefix: "[1 1"},
 		{script: ledgerDir + "/lua/present.lua", what: "one key", fill: data(1), keys: perKey(nil, 1), wantPrefix: "1"},
 		{script: ledgerDir + "/lua/rewind.lua", what: rig.Thousands(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
 			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), wantPrefix: strconv.Itoa(chunk)},

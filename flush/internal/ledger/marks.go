@@ -153,6 +153,31 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 	return states, err
 }
 
+var existsScript = loadScript("exists")
+
+// KeysExist reports whether each key exists. It costs less than KeyStates.
+func (l *Ledger) KeysExist(ctx context.Context, keys []string) ([]bool, error) {
+	exist := make([]bool, 0, len(keys))
+	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
+		for pair := range slices.Chunk(run.remoteArgs, 2) {
+			exist = append(exist, pair[1] == "1")
+		}
+		if len(run.local) == 0 {
+			return nil
+		}
+
+		replies, err := l.redis.EvalList(ctx, existsScript, len(run.local), run.local)
+		if err != nil {
+			return err
+		}
+		for _, reply := range replies {
+			exist = append(exist, script.Number(reply) == 1)
+		}
+		return nil
+	})
+	return exist, err
+}
+
 var deletesScript = loadScript("deletes")
 
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.

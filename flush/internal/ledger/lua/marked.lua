@@ -8,24 +8,33 @@ local FIRST_LOCAL_KEY = 6 -- the remaining KEYS are data keys
 
 local KEY_MARKED, KEY_PARKED = 2, 4
 
--- readState returns a key's flags. exists is 1 or 0.
-local function readState(key, exists)
-  local isMarked = redis.call('HEXISTS', versionsKey, key) == 1 -- includes deferred marks
-    or redis.call('ZSCORE', dirtyKey, key) -- marked without a version
-    or redis.call('SISMEMBER', changedKey, key) == 1
-    or redis.call('SISMEMBER', deletedKey, key) == 1
-  local flags = exists
-  if isMarked then
-    flags = flags + KEY_MARKED
-  end
-  return flags + KEY_PARKED * redis.call('HEXISTS', parkedKey, key)
+-- include: existence.lua
+
+local dataKeys = {unpack(KEYS, FIRST_LOCAL_KEY)}
+local states = checkExistence(dataKeys)
+for i = 1, #ARGV, 2 do
+  dataKeys[#dataKeys + 1] = ARGV[i]
+  states[#states + 1] = tonumber(ARGV[i + 1])
 end
 
-local states = {}
-for i = FIRST_LOCAL_KEY, #KEYS do
-  states[#states + 1] = readState(KEYS[i], redis.call('EXISTS', KEYS[i]))
-end
-for i = 1, #ARGV, 2 do
-  states[#states + 1] = readState(ARGV[i], tonumber(ARGV[i + 1]))
+local versions = redis.call('HMGET', versionsKey, unpack(dataKeys))
+local parked = redis.call('HMGET', parkedKey, unpack(dataKeys))
+
+-- These sets need a command for each key, but they are usually empty.
+local hasDirty = redis.call('EXISTS', dirtyKey) == 1
+local hasChanged = redis.call('EXISTS', changedKey) == 1
+local hasDeleted = redis.call('EXISTS', deletedKey) == 1
+
+for i, key in ipairs(dataKeys) do
+  local isMarked = versions[i] -- includes deferred marks
+    or hasDirty and redis.call('ZSCORE', dirtyKey, key) -- marked without a version
+    or hasChanged and redis.call('SISMEMBER', changedKey, key) == 1
+    or hasDeleted and redis.call('SISMEMBER', deletedKey, key) == 1
+  if isMarked then
+    states[i] = states[i] + KEY_MARKED
+  end
+  if parked[i] then
+    states[i] = states[i] + KEY_PARKED
+  end
 end
 return states
