@@ -190,60 +190,81 @@ func parseParked(name, stored string) Parked {
 
 var presentScript = loadScript("present")
 
-// FindRemovedParked checks one page of parked keys and entries, and returns those that expired or were deleted
-// before they were written. It skips dirty keys, because their batch knows whether the application deleted them.
-// Pass "" as the first cursor.
-func (l *Ledger) FindRemovedParked(
-	ctx context.Context, cursor string,
-) (removed []Parked, next string, err error) {
+// A ParkedCheck is the result of checking one page of parked keys and entries.
+type ParkedCheck struct {
+	Removed []Parked // those that expired or were deleted before they were written
+	Next    string   // the cursor of the next page, or "" after the last one
+	Records int      // the size of the page
+	Entries int      // how many of the records needed a request of their own
+}
+
+// FindRemovedParked checks one page of parked keys and entries. It skips dirty keys, because their batch knows whether
+// the application deleted them. Pass "" as the first cursor. Next is set even after an error.
+func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (ParkedCheck, error) {
 	const firstCursor = "0"
 	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, firstCursor))
 	if err != nil {
-		return nil, next, err
+		return ParkedCheck{Next: next}, err
 	}
 
-	removed, err = l.selectRemoved(ctx, parseAllParked(names, values))
+	records := parseAllParked(names, values)
+	check := ParkedCheck{Next: next, Records: len(records), Entries: len(lists.Filter(records, isEntryInRedis))}
+	removed, err := l.selectRemoved(ctx, records)
 	if err != nil {
-		return nil, next, err
+		return check, err
 	}
-	removed, err = l.withoutDirtyKeys(ctx, removed)
-	return removed, next, err
+	check.Removed, err = l.withoutDirtyKeys(ctx, removed)
+	return check, err
 }
+
+func isKeyInRedis(p Parked) bool   { return p.IsInRedis && p.isWholeKey() }
+func isEntryInRedis(p Parked) bool { return p.IsInRedis && !p.isWholeKey() }
 
 // selectRemoved returns the records whose key or entry no longer exists in Redis. It checks only the records that a
 // removal resolves (Cause.IsInRedis).
 func (l *Ledger) selectRemoved(ctx context.Context, records []Parked) ([]Parked, error) {
-	candidates := make([]Parked, 0, len(records))
-	for i := range records {
-		if records[i].IsInRedis {
-			candidates = append(candidates, records[i])
-		}
-	}
-	if len(candidates) == 0 {
-		return nil, nil
-	}
-
-	replies, err := l.redis.EvalAll(ctx, presentScript, lists.Map(candidates, presenceCall))
+	keys, err := l.selectRemovedKeys(ctx, lists.Filter(records, isKeyInRedis))
 	if err != nil {
 		return nil, err
 	}
+	entries, err := l.selectRemovedEntries(ctx, lists.Filter(records, isEntryInRedis))
+	if err != nil {
+		return nil, err
+	}
+	return append(keys, entries...), nil
+}
 
-	const absent int64 = 0
-	var removed []Parked
-	for i, reply := range replies {
-		if reply == absent {
-			removed = append(removed, candidates[i])
+// selectRemovedKeys returns the records whose key no longer exists in Redis.
+func (l *Ledger) selectRemovedKeys(ctx context.Context, records []Parked) (removed []Parked, err error) {
+	exist, err := l.KeysExist(ctx, lists.Map(records, func(p Parked) string { return p.Key }))
+	if err != nil {
+		return nil, err
+	}
+	for i, exists := range exist {
+		if !exists {
+			removed = append(removed, records[i])
 		}
 	}
 	return removed, nil
 }
 
-// presenceCall builds the present.lua request that checks whether a parked key or entry still exists.
-func presenceCall(p Parked) source.Call {
-	if p.isWholeKey() {
-		return source.Call{Keys: []string{p.Key}}
+// selectRemovedEntries returns the records whose entry no longer exists in Redis.
+func (l *Ledger) selectRemovedEntries(ctx context.Context, records []Parked) (removed []Parked, err error) {
+	calls := lists.Map(records, func(p Parked) source.Call {
+		return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
+	})
+	replies, err := l.redis.EvalAll(ctx, presentScript, calls)
+	if err != nil {
+		return nil, err
 	}
-	return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
+
+	const absent int64 = 0
+	for i, reply := range replies {
+		if reply == absent {
+			removed = append(removed, records[i])
+		}
+	}
+	return removed, nil
 }
 
 // withoutDirtyKeys leaves out the records of whole keys that are dirty. It keeps all records of entries.

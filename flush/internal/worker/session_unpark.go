@@ -17,6 +17,34 @@ type parkedCleanup struct {
 	cursor      string
 	dueAt       time.Time
 	scanRequest int64 // the last scan request seen; a new one makes the cleanup due immediately
+	cleanLaps   int   // how often the last page was reached since a removal or a request
+}
+
+const (
+	// restAfterLaps ensures that every record is checked before the cleanup slows down. The first lap may be partial.
+	restAfterLaps = 2
+
+	// The cleanup then checks 50 keys per second, or fewer entries, each of which takes three more commands.
+	restPerRecord = 20 * time.Millisecond
+	restPerEntry  = 3 * restPerRecord
+)
+
+// advance moves on to the next page, and returns how long to rest first. Removals come in bursts, so finding one
+// restores the full pace, as does a scan request.
+func (c *parkedCleanup) advance(check ledger.ParkedCheck, scanRequest int64) time.Duration {
+	if len(check.Removed) > 0 || scanRequest != c.scanRequest {
+		c.cleanLaps = 0
+	}
+	if isLastPage := check.Next == ""; isLastPage {
+		c.cleanLaps++
+	}
+	c.cursor = check.Next
+	c.scanRequest = scanRequest
+
+	if c.cleanLaps < restAfterLaps {
+		return 0
+	}
+	return time.Duration(check.Records)*restPerRecord + time.Duration(check.Entries)*restPerEntry
 }
 
 func (c *parkedCleanup) isDue(control ledger.Control, now time.Time) bool {
@@ -32,28 +60,19 @@ func (s *Session) unparkRemoved(ctx context.Context, b *pendingBatch) {
 	if !b.HasParked || b.stopErr != nil || !s.cleanup.isDue(b.Control, began) {
 		return
 	}
-	if err := s.unparkNextPage(ctx, b); err != nil {
+	check, err := s.job.Ledger.FindRemovedParked(ctx, s.cleanup.cursor)
+	if len(check.Removed) > 0 {
+		err = s.unpark(ctx, b, check.Removed)
+	}
+	if err != nil {
 		// A warning is enough: if Redis is failing, the batches report it.
 		s.job.WarnOnce("", "failed to check whether parked keys still exist; will retry", "error", err)
 	}
 
 	// The delay grows with the time that this step took, which limits the cleanup's share of the worker's time.
-	delay := max(job.ControlInterval, job.PollSleepFactor*time.Since(began))
+	rest := s.cleanup.advance(check, b.Control.ScanRequest()) // move on even if this page failed
+	delay := max(job.ControlInterval, job.PollSleepFactor*time.Since(began), rest)
 	s.cleanup.dueAt = time.Now().Add(delay)
-	s.cleanup.scanRequest = b.Control.ScanRequest()
-}
-
-// unparkNextPage checks one page of parked keys and entries. It unparks those that are gone.
-func (s *Session) unparkNextPage(ctx context.Context, b *pendingBatch) error {
-	removed, cursor, err := s.job.Ledger.FindRemovedParked(ctx, s.cleanup.cursor)
-	s.cleanup.cursor = cursor // move on even if this page failed
-	if err != nil {
-		return err
-	}
-	if len(removed) == 0 {
-		return nil
-	}
-	return s.unpark(ctx, b, removed)
 }
 
 // unpark unparks keys and entries that have left Redis, and records those whose values are lost.

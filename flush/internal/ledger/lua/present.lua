@@ -1,14 +1,12 @@
--- present: report whether a parked data key or entry still exists.
+-- present: report whether a parked entry still exists.
 -- flags:   no-writes
 --
 -- Reply: 1 or 0
 local dataKey = KEYS[1]
-local entry = ARGV[1] -- a field, member, list index or stream ID; omitted for the whole key
+local entry = ARGV[1] -- a field, member, list index or stream ID
 
 local keyType = redis.call('TYPE', dataKey).ok
-if not entry then
-  return keyType == 'none' and 0 or 1
-elseif keyType == 'hash' then
+if keyType == 'hash' then
   return redis.call('HEXISTS', dataKey, entry)
 elseif keyType == 'set' then
   return redis.call('SISMEMBER', dataKey, entry)
