@@ -21,6 +21,29 @@ type Contents struct {
 	PrimaryKeys [][]any // their primary keys
 
 	HasSeveralPages bool // reading the Redis key took several requests
+
+	// If HasSuspects is set, only the rows in Suspects can be surplus. Their entries were removed since the last round.
+	HasSuspects bool
+	Suspects    [][]any
+}
+
+// suspectOnly limits the search for surplus rows to those of some removed entries of the Redis key.
+func (c *Contents) suspectOnly(names []string) {
+	var suspects [][]any
+	for _, name := range names {
+		if c.Route.WriterOf(name) != c.Route {
+			continue
+		}
+		// With Route.Recheck, the name alone determines the row.
+		removed := &rows.Item{Kind: c.Route.Mapper.Kind(), Key: c.Mark.Key, Name: name}
+		primaryKeys, ok := c.Route.Mapper.RowKeys(removed)
+		if !ok {
+			return
+		}
+		suspects = append(suspects, primaryKeys...)
+	}
+	c.HasSuspects = true
+	c.Suspects = suspects
 }
 
 // A seenPage holds the primary keys from one page of a Redis key. Pages form an immutable list, so that a failed batch

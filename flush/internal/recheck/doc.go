@@ -12,5 +12,7 @@
 // (ledger.PartialSuffix). Only this worker's scans expect that suffix, and only until the key is due. Any other scan
 // sees a change.
 //
+// After a removal, a partial round of a key with several pages looks up only the rows of the removed entries.
+//
 // Recheck saves less beyond 50,000 small Redis keys, or as the worker's entry cache fills.
 package recheck

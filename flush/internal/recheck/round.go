@@ -10,6 +10,11 @@ type Round struct {
 	names         nameSum // the entries found so far
 	oldNames      nameSum // the same, without the new ones
 
+	// These say which entries were removed, if the key has several pages.
+	previousList nameList // nil if it is unknown
+	list         nameList
+	keepsList    bool
+
 	mayLeaveSurplus bool
 }
 
@@ -38,8 +43,36 @@ func (r *Round) NeedsSurplusSearch() bool {
 	return r.previousNames != r.names && r.previousNames != r.oldNames
 }
 
+// ListName records the name of an entry whose removal would delete its row.
+func (r *Round) ListName(name string) {
+	if !r.keepsList {
+		return
+	}
+	r.list = r.list.with(name)
+	if len(r.list) > maxListBytes {
+		r.DropList()
+	}
+}
+
+// DropList makes a search for surplus rows cover all rows of the key, in this round and the next.
+func (r *Round) DropList() {
+	r.list = nil
+	r.keepsList = false
+}
+
+// RemovedNames returns, after the last page, the entries that only the previous round has found. ok is false if the
+// rows of other entries may be surplus too.
+func (r *Round) RemovedNames() (removed []string, ok bool) {
+	if r.previousList == nil || !r.keepsList {
+		return nil, false
+	}
+	return r.previousList.without(r.list), true
+}
+
 // LeaveSurplus records that rows of removed entries may outlast the round, so that the next one searches for them.
 func (r *Round) LeaveSurplus() { r.mayLeaveSurplus = true }
 
 // Rewind returns the same round, for reading the key again from its first page.
-func (r *Round) Rewind() Round { return Round{period: r.period, isPartial: r.isPartial} }
+func (r *Round) Rewind() Round {
+	return Round{period: r.period, isPartial: r.isPartial, keepsList: r.keepsList}
+}

@@ -2,6 +2,7 @@ package recheck
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -29,6 +30,8 @@ type period struct {
 	isCompared bool    // the full round has finished
 	hasPartial bool    // so has a partial one
 	names      nameSum // the entries of the last round, or unknownNames if it may have left surplus rows
+
+	list nameList // the same by name, or nil
 }
 
 func (p *period) isDue() bool { return !time.Now().Before(p.dueAt) }
@@ -45,7 +48,9 @@ func (t *Tracker) Begin(key string, interval time.Duration, hasSeveralPages bool
 	defer t.mu.Unlock()
 
 	if p := t.keys[key]; p != nil && p.isCompared && !p.isDue() {
-		return Round{period: p, isPartial: true, previousNames: p.names}
+		round := Round{period: p, isPartial: true, previousNames: p.names, previousList: p.list, keepsList: hasSeveralPages}
+		p.list = nil // even if the round is abandoned, it may write entries that the list lacks
+		return round
 	}
 
 	delete(t.keys, key)
@@ -58,7 +63,7 @@ func (t *Tracker) Begin(key string, interval time.Duration, hasSeveralPages bool
 	}
 	p := &period{dueAt: time.Now().Add(interval)}
 	t.keys[key] = p
-	return Round{period: p}
+	return Round{period: p, keepsList: hasSeveralPages}
 }
 
 // Finish records a round whose last page is acknowledged. It has no effect if the key was forgotten during the round.
@@ -74,7 +79,22 @@ func (t *Tracker) Finish(round Round) {
 	round.period.names = round.names
 	if round.mayLeaveSurplus {
 		round.period.names = unknownNames
+		return
 	}
+	if round.list != nil && t.makeRoomLocked(len(round.list)) {
+		round.period.list = slices.Clone(round.list) // without the spare capacity
+	}
+}
+
+// makeRoomLocked frees the lists of the keys that are due, and reports whether there is room for another one.
+func (t *Tracker) makeRoomLocked(size int) bool {
+	for _, p := range t.keys {
+		if p.list != nil && p.isDue() {
+			p.list = nil
+		}
+		size += len(p.list)
+	}
+	return size <= maxListBytes
 }
 
 // IsInterrupted reports whether a round has skipped rows that have since become due, so that it must start over.

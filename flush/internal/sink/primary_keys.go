@@ -40,8 +40,11 @@ func (s *SQL) CountRows(ctx context.Context, r *route.Route, enough int) (int, e
 // readOwnedKeys returns the primary keys of the stored rows that may belong to the Redis keys in contents. A row's owner
 // is the prefix of its primary key that identifies the Redis key, such as (7) in the row (7, a) of cart:7.
 //
-// contents must not be empty, and all of its Redis keys must belong to one mapping.
+// All of the Redis keys must belong to one mapping.
 func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) ([]primaryKey, error) {
+	if len(contents) == 0 {
+		return nil, nil
+	}
 	r := contents[0].Route
 	if r.Mapper.OwnerWidth == 0 {
 		// No column identifies the Redis key, so any row may belong to it.

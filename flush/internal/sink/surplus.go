@@ -2,6 +2,8 @@ package sink
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -25,14 +27,23 @@ import (
 // A row belongs to a Redis key only if it matches the key's placeholder values exactly, even in a case-insensitive
 // column. Entries, however, are matched to rows by the database, as in a write.
 func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][]primaryKey, error) {
-	stored, err := s.readOwnedKeys(ctx, contents)
+	narrow, wide := s.splitBySuspects(ctx, contents)
+	stored, err := s.readOwnedKeys(ctx, wide)
 	if err != nil {
 		return nil, err
+	}
+	for i := range narrow {
+		suspects, err := s.readKeys(ctx, narrow[i].Route, narrow[i].Suspects)
+		if err != nil {
+			return nil, err
+		}
+		stored = append(stored, suspects...)
 	}
 
 	// Every stored row counts as surplus until an entry is found for it.
 	search := newSurplusSearch(stored)
-	unmatchedEntries := search.ruleOutExactMatches(contents)
+	search.ruleOutReturned(narrow)
+	unmatchedEntries := search.ruleOutExactMatches(wide)
 	candidates := search.filterSurplus(stored)
 	if len(candidates) == 0 {
 		return make([][]primaryKey, len(contents)), nil
@@ -43,6 +54,36 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][]p
 	equivalentRows, err := s.readKeys(ctx, contents[0].Route, unmatchedEntries)
 	search.ruleOut(equivalentRows)
 	return search.groupByOwner(candidates, contents), err
+}
+
+// splitBySuspects returns the contents for which reading the Suspects is enough, and those that need all their rows.
+func (s *SQL) splitBySuspects(ctx context.Context, contents []batch.Contents) (narrow, wide []batch.Contents) {
+	for _, c := range contents {
+		if c.HasSuspects && !s.mayShareSuspects(ctx, &c) {
+			narrow = append(narrow, c)
+		} else {
+			wide = append(wide, c)
+		}
+	}
+	return narrow, wide
+}
+
+// mayShareSuspects reports whether a remaining entry may need the row of a removed one, as "bob" needs that of "Bob" in
+// some collations. Only looking up every entry can rule that out.
+func (s *SQL) mayShareSuspects(ctx context.Context, c *batch.Contents) bool {
+	hasSpaces := slices.ContainsFunc(c.Suspects, hasTrailingSpace) || slices.ContainsFunc(c.PrimaryKeys, hasTrailingSpace)
+
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	return s.Tables.HasAmbiguousSuffix(ctx, s.DB, c.Route.Table, c.Route.Mapper.OwnerWidth, hasSpaces)
+}
+
+func hasTrailingSpace(key primaryKey) bool {
+	return slices.ContainsFunc(key, func(cell any) bool {
+		bytes, _ := cell.([]byte)
+		text, _ := cell.(string)
+		return strings.HasSuffix(text, " ") || strings.HasSuffix(string(bytes), " ")
+	})
 }
 
 // A surplusSearch tracks which stored rows have no entry in Redis.
@@ -57,6 +98,15 @@ func newSurplusSearch(stored []primaryKey) surplusSearch {
 		isSurplus[rows.KeyID(key)] = true
 	}
 	return surplusSearch{isSurplus: isSurplus}
+}
+
+// ruleOutReturned rules out the suspects whose entries are in Redis after all.
+func (s surplusSearch) ruleOutReturned(contents []batch.Contents) {
+	for _, content := range contents {
+		for _, key := range content.PrimaryKeys {
+			delete(s.isSurplus, rows.KeyID(key))
+		}
+	}
 }
 
 // ruleOutExactMatches rules out the rows that have an entry with an identical primary key. It returns the distinct
