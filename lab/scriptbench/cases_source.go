@@ -39,6 +39,7 @@ func inspectCases(l *limits) []benchCase {
 			args: []string{strconv.Itoa(l.of(sampleDir, "MaxElements")), strconv.Itoa(l.of(sampleDir, "MaxBytes"))}, wantPrefix: "[hash"},
 		{script: sourceDir + "/lua/probe.lua", what: "each type", keys: []string{"lk-probe"},
 			args: []string{"token", "set", "hset", "sadd", "zadd", "rpush", "xadd"}, wantPrefix: "1"},
+		{script: sourceDir + "/lua/may_track.lua", what: "one primary", keys: perKey(nil, 1), args: []string{"channel", "lk-probe"}}, // Redis 6 replies 0
 		{script: sourceDir + "/lua/ttl.lua", what: "one key", fill: createKeys("SET", 1, []string{"1"}), keys: perKey(nil, 1), wantPrefix: "-1"},
 		{script: sourceDir + "/lua/slots.lua", what: "2 keys", keys: perKey(nil, 2), wantPrefix: "1"},
 	}

@@ -45,7 +45,8 @@ func (s *scanner) consumeTriggers(control ledger.Control) triggers {
 	return events
 }
 
-// newAssignment selects the mappings of a scanner that are due, on schedule or because of an event.
+// newAssignment selects the mappings of a scanner that are due, on schedule or because of an event. It
+// reschedules those whose poll is redundant.
 func newAssignment(s *scanner, events triggers) *assignment {
 	unanswered := events.scanRequest != s.answered.Load()
 
@@ -57,7 +58,12 @@ func newAssignment(s *scanner, events triggers) *assignment {
 		retryNow := events.redisRecovered && s.schedules[r].failures > 0
 		isRepeat := s.isRetrying(r) || s.schedules[r].cooldown.incompleteScans > 0 // which has its own backoff
 		neededForParents := !isRepeat && s.runner.coverage.isDue(r)
-		if scheduled || unanswered || neededForPass || retryNow || neededForParents {
+		switch {
+		case unanswered || neededForPass || retryNow || neededForParents:
+			due = append(due, r)
+		case scheduled && !isRepeat && s.runner.gate.isRedundant(r):
+			s.skipPoll(r)
+		case scheduled:
 			due = append(due, r)
 		}
 	}

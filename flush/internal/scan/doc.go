@@ -1,8 +1,8 @@
 // Package scan finds changes that the application hasn't marked. It compares keys with their digests, captures Redis
 // change notifications, and passes the keys of take mappings to the consumer.
 //
-// The active worker has one Runner per epoch. Its dispatcher decides when each scanner runs, and its follower receives
-// the change notifications. Any process can run a single scan with a Finder.
+// The active worker has one Runner per epoch. Its dispatcher decides when each scanner runs, its follower receives
+// the change notifications, and its gate skips idle polls. Any process can run a single scan with a Finder.
 //
 // The package uses these terms, in addition to those of package route:
 //

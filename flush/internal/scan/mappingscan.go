@@ -19,6 +19,11 @@ type mappingScan struct {
 
 	incomplete    bool // the walk may have missed keys
 	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
+
+	// These are for the gate.
+	itemsLeft       int  // the fields, members or elements that were read and left in Redis
+	hasConsumed     bool // a take scan has found entries
+	acceptedPartial bool // a key is waiting for a full round; see package recheck
 }
 
 func (f *Finder) newMappingScan(r *route.Route) mappingScan {

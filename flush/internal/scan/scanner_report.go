@@ -22,6 +22,7 @@ func (s *scanner) finishScan(scan *mappingScan, began time.Time) {
 	flushInterval := s.runner.Job.Interval
 	schedule := s.schedules[r]
 	sleep := schedule.advance(scan, flushInterval)
+	s.runner.gate.update(r, func(p *gatedPoll) { p.recordPoll(summarize(scan, began, schedule, flushInterval)) })
 
 	// Wake the worker if the mapping's changes are due within about one flush interval, not once per Scan period.
 	markedKeys := scan.result.Changed + scan.result.Deleted

@@ -7,8 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A mapping's next scan is normally due when its cooldown ends, with four exceptions:
+// A mapping's next scan is normally due when its cooldown ends, with five exceptions:
 //
+//   - A costly poll is skipped if Redis has reported no change since the last one (gate).
 //   - After a failure, it is retried sooner (retryDelay).
 //   - With Follow, change notifications replace most scans, so the follower picks the time (refreshDueTime).
 //   - It may start early to share another mapping's walk (mayJoin).
@@ -71,6 +72,14 @@ func (s *scanner) refreshDueTime(r *route.Route) time.Time {
 	return due
 }
 
+// skipPoll schedules a mapping's next poll instead of running this one. That costs Redis nothing, so it needs no cooldown.
+func (s *scanner) skipPoll(r *route.Route) {
+	next := time.Now().Add(s.runner.Job.Interval)
+	s.schedules[r].cooldownEnds = next
+	s.runner.Report.MoveScanDue(r.Name, next)
+	s.runner.gate.update(r, (*gatedPoll).recordSkip)
+}
+
 // isRetrying reports whether a mapping's next scan retries one that failed or was paused.
 func (s *scanner) isRetrying(r *route.Route) bool { return s.paused || s.schedules[r].failures > 0 }
 
@@ -91,7 +100,7 @@ func (s *scanner) cooldownOf(r *route.Route) time.Duration {
 func (s *scanner) mayJoin(r *route.Route, walkPeriod time.Duration) bool {
 	schedule := s.schedules[r]
 	due := s.refreshDueTime(r)
-	if !schedule.hasScanned() || s.isRetrying(r) {
+	if !schedule.hasScanned() || s.isRetrying(r) || s.runner.gate.isRedundant(r) {
 		return false
 	}
 

@@ -56,6 +56,7 @@ func (rn *Runner) scanToTake(ctx context.Context, r *route.Route, a *assignment)
 	if !errors.Is(s.err, errSuperseded) {
 		rn.Report.RecordBacklog(s.remainingBacklog(ctx))
 	}
+	s.itemsLeft = s.idle + s.result.Ignored
 	s.excludeIdleItemsFromWait()
 	s.finish(s.began)
 	return s.mappingScan
@@ -190,6 +191,7 @@ func (s *takeScan) isSuperseded() bool {
 
 func (s *takeScan) countTask(task *take.Task) {
 	s.found += task.Found
+	s.hasConsumed = s.hasConsumed || task.Found > task.Reported
 	s.idle += task.Idle
 	s.ignoredTime += task.IgnoredTime
 	s.result.Ignored += task.Ignored

@@ -29,6 +29,8 @@ type Feed struct {
 	Redis   *Redis
 	Mappers []*rows.Mapper
 
+	Optional *Optional // if not nil, it replaces Mappers
+
 	// OnKey gets the name of a key that may have changed. It must not block. Several goroutines call it.
 	OnKey func(key string)
 
@@ -56,7 +58,10 @@ func (f *Feed) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	probeKeys := f.Redis.probeKeys(ranges)
+	probeKeys, err := f.chooseProbeKeys(ctx, ranges)
+	if err != nil {
+		return err
+	}
 
 	// The first failure cancels ctx, which stops all listeners, and is kept as the context's cause.
 	var running sync.WaitGroup
@@ -130,16 +135,26 @@ func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange, 
 	}
 }
 
+// chooseProbeKeys returns the feed's probe keys, or the reason why an optional feed doesn't subscribe.
+func (f *Feed) chooseProbeKeys(ctx context.Context, ranges []script.SlotRange) ([]string, error) {
+	if f.Optional == nil {
+		return f.Redis.probeKeys(ranges, "lk-probe"), nil
+	}
+	// A tracking probe ends at any message about its key, so two feeds must not share one.
+	keys := f.Redis.probeKeys(ranges, "idle:lk-probe")
+	return keys, f.Optional.check(ctx, f.Redis, keys)
+}
+
 // probeKeys returns one key name per primary. A probe fails in a migrating slot, so slots are chosen at random, and the
 // next Run is unlikely to pick the same one.
-func (r *Redis) probeKeys(ranges []script.SlotRange) []string {
+func (r *Redis) probeKeys(ranges []script.SlotRange, suffix string) []string {
 	if ranges == nil { // all of the job's keys are on one server
-		return []string{r.job.OwnKey + ":lk-probe"}
+		return []string{r.job.OwnKey + ":" + suffix}
 	}
 
 	byPrimary := make(map[string]string)
 	for _, slots := range ranges {
-		byPrimary[slots.Primary] = r.KeyInSlot(randomSlot(slots), "lk-probe")
+		byPrimary[slots.Primary] = r.KeyInSlot(randomSlot(slots), suffix)
 	}
 	return slices.Collect(maps.Values(byPrimary))
 }

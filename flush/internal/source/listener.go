@@ -35,7 +35,13 @@ type listener struct {
 //  2. Notifications by event (__keyevent@)
 //  3. CLIENT TRACKING
 //  4. Step 1 or 2 again, if its only flaw was that it doesn't report expired hash fields
+//
+// An optional feed tries only step 3.
 func (l *listener) listen(ctx context.Context) error {
+	if l.feed.Optional != nil {
+		return l.listenBy(ctx, l.trackingWatch())
+	}
+
 	errByMethod := make(map[string]error)
 	watches := l.watches()
 	for i, watch := range watches {

@@ -56,6 +56,9 @@ func (l *listener) tokenChannel() string { return script.EscapeGlob(l.probeKey) 
 // trackingWatch selects CLIENT TRACKING of key prefixes, such as "player:".
 func (l *listener) trackingWatch() lockkeeper.Watch {
 	prefixes := []string{l.probeKey}
+	if optional := l.feed.Optional; optional != nil {
+		prefixes = append(prefixes, optional.Prefixes...)
+	}
 	for _, mapper := range l.feed.Mappers {
 		prefixes = append(prefixes, leadingLiteral(mapper.Keys))
 	}

@@ -1,0 +1,190 @@
+package scan_test
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
+)
+
+const (
+	idleEntries   = 4000 // enough for three primaries
+	quickInterval = 200 * time.Millisecond
+
+	// With slowInterval, a wait times out before the repair poll can make up for a missed change.
+	slowInterval = 1100 * time.Millisecond
+	waitsLong    = "it waits for several polls"
+)
+
+// An idleJob is a running worker that polls one large Redis key.
+type idleJob struct {
+	*flushtest.Env
+	interval time.Duration
+	log      *flushtest.LogBuffer
+	reads    atomic.Int64 // requests for the key
+}
+
+func startIdleJob(env *flushtest.Env, key string, interval time.Duration) *idleJob {
+	j := &idleJob{Env: env, interval: interval}
+	conn := &spyConn{NoDeadlineConn: env.Conn, key: key, onRequest: func() { j.reads.Add(1) }}
+	j.log, _ = startWorkerOn(env, conn, interval)
+	return j
+}
+
+func startIdleBoard(env *flushtest.Env, interval time.Duration) *idleJob {
+	env.Do("EVAL", "for i = 1, ARGV[1] do redis.call('ZADD', KEYS[1], 1, i) end", 1, "board", idleEntries)
+	j := startIdleJob(env, "board", interval)
+	j.WaitForRows("SELECT count(*) FROM board", fmt.Sprint(idleEntries))
+	return j
+}
+
+// awaitSkip waits until the key has gone unread for longer than the last scan's cooldown.
+func (j *idleJob) awaitSkip() {
+	j.T.Helper()
+	j.WaitFor("the worker skips a poll", func() bool {
+		members := j.ReadStatus().Members
+		if len(members) != 1 || len(members[0].Scans) == 0 {
+			return false
+		}
+		reads := j.reads.Load()
+		time.Sleep(3*j.interval + 10*members[0].Scans[0].Took)
+		return j.reads.Load() == reads
+	})
+}
+
+// requireScore changes a score, and waits for its row.
+func (j *idleJob) requireScore(points int) {
+	j.T.Helper()
+	j.Do("ZADD", "board", points, 7)
+	j.WaitForRows(selectScore, fmt.Sprint(points))
+}
+
+const selectScore = "SELECT points FROM board WHERE name = '7'"
+
+func skipWithoutGate(t *testing.T) { redistest.SkipOnRedis6(t, "redis.acl_check_cmd") }
+
+func TestIdleLeaderboardIsReadOnlyAfterAChange(t *testing.T) {
+	skipWithoutGate(t)
+	t.Parallel()
+	j := startIdleBoard(flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Leaderboard()), quickInterval)
+	j.awaitSkip()
+
+	j.requireScore(2)
+	j.awaitSkip()
+
+	reads := j.reads.Load()
+	j.WaitForScans()
+	assert.Greater(t, j.reads.Load(), reads, "a drain must read the key")
+	assert.False(t, j.log.Contains("level=WARN"))
+}
+
+func TestIdleCountersSkipPollsDespiteAParkedKey(t *testing.T) {
+	testcost.Long(t, waitsLong)
+	skipWithoutGate(t)
+	t.Parallel()
+	views := flushtest.ViewCounts()
+	views.Keys = "views:{day}"
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), views).CreatePosts()
+	env.Do("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', KEYS[1], 'page_' .. i, 1) end", 1, "views:1", idleEntries)
+	env.Do("SET", "views:2", "the wrong type")
+	startIdleJob(env, "views:1", slowInterval).awaitSkip()
+
+	env.Do("HINCRBY", "views:3", "post_1", 5)
+
+	env.WaitForRows("SELECT views FROM post WHERE id = 1", "105")
+}
+
+func TestChangeArrivesAfterTheGateLosesItsSubscription(t *testing.T) {
+	testcost.Long(t, waitsLong)
+	skipWithoutGate(t)
+	t.Parallel()
+	j := startIdleBoard(flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Leaderboard()), slowInterval)
+	j.awaitSkip()
+
+	j.DoInTransaction(func(tx redis.Pipeliner) {
+		tx.Do(t.Context(), "CLIENT", "KILL", "TYPE", "pubsub")
+		tx.Do(t.Context(), "ZADD", "board", 2, 7)
+	})
+
+	j.WaitForRows(selectScore, "2")
+	j.awaitSkip()
+}
+
+func TestGateOpensWhenARecheckIsDue(t *testing.T) {
+	testcost.Long(t, waitsLong)
+	skipWithoutGate(t)
+	t.Parallel()
+	board := flushtest.Leaderboard()
+	board.Recheck = time.Hour
+	j := startIdleBoard(flushtest.NewEnv(t, flushtest.StartRedis(t), board, flushtest.Players()), slowInterval)
+	j.requireScore(2)
+	j.awaitSkip()
+	j.Exec("UPDATE board SET points = 99 WHERE name = '8'")
+
+	// A pause makes all keys due without asking for a scan.
+	j.RequireNoError(j.NewEngine(j.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player", Reason: "test"}))
+
+	j.WaitForRows("SELECT points FROM board WHERE name = '8'", "1")
+}
+
+func TestGateSendsNoDeniedCommand(t *testing.T) {
+	skipWithoutGate(t)
+	t.Parallel()
+	for _, rule := range []string{"-client|tracking", "-client|id", "resetchannels"} {
+		t.Run(rule, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Leaderboard())
+			env.Do("ACL", "SETUSER", "default", rule)
+			if rule == "resetchannels" {
+				env.Do("ACL", "SETUSER", "default", "&lockkeeper:*")
+			}
+			j := startIdleBoard(env, quickInterval)
+
+			j.WaitFor("the gate gives up", func() bool { return j.log.Contains("CLIENT TRACKING is denied") })
+
+			j.requireScore(2)
+			j.AssertReply("[]", "ACL", "LOG")
+			assert.False(t, j.log.Contains("level=WARN"))
+		})
+	}
+}
+
+func TestGateOnCluster(t *testing.T) {
+	testcost.Long(t, "it starts a cluster")
+	skipWithoutGate(t)
+	t.Parallel()
+	cluster := flushtest.StartCluster(t)
+	j := startIdleBoard(flushtest.NewEnv(t, cluster.Client, flushtest.Leaderboard()), slowInterval)
+	j.awaitSkip()
+
+	cluster.MoveSlot(t, "board", func() { j.Do("ZADD", "board", 2, 7) })
+
+	j.WaitForRows(selectScore, "2")
+	j.awaitSkip()
+	j.requireScore(3)
+}
+
+func TestGateSurvivesSentinelFailover(t *testing.T) {
+	testcost.Long(t, "it waits for a failover")
+	skipWithoutGate(t)
+	t.Parallel()
+	group := redistest.StartSentinel(t)
+	rdb := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: group.Name, SentinelAddrs: group.Addrs()})
+	t.Cleanup(func() { _ = rdb.Close() })
+	j := startIdleBoard(flushtest.NewEnv(t, rdb, flushtest.Leaderboard()), slowInterval)
+	j.awaitSkip()
+
+	group.Primary().Kill()
+	j.WaitFor("the new primary accepts writes", func() bool { return rdb.Do(t.Context(), "ZADD", "board", 2, 7).Err() == nil })
+
+	j.WaitForRows(selectScore, "2")
+	j.awaitSkip()
+	j.requireScore(3)
+}
