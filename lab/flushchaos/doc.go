@@ -24,6 +24,7 @@
 //	copy       a worker runs on a copy of the database, also alone; it must never claim the job
 //	edit-*     the workers restart with a bad config file (table, pattern, order, removed), and then
 //	           with the right one; a file that would add up totals (meaning) must change no row
+//	idle       the worker skips the polls of two large keys, which then change, also as its subscription is killed
 //
 // After each episode, the writers pause and the job is drained. Its status must become OK, and the rows, read with
 // plain SQL, must then match what the writers wrote.

@@ -29,6 +29,7 @@ var episodes = []episode{
 	{"copy", (*run).runWorkerOnCopy},
 	{"edit-meaning", (*run).changeMeaning},
 	editEpisode(wrongTable), editEpisode(otherPattern), editEpisode(otherOrder), editEpisode(removedMapping),
+	{"idle", (*run).changeWhileIdle},
 }
 
 // writeSpan is how long the writers write in one step of an episode. It is longer than the pause between two scans.
@@ -174,6 +175,8 @@ type edit struct {
 	Spared  string  `json:"spared"` // the table of the mapping that stays right
 
 	TakesCounters bool `json:"takes_counters"` // the counters, which hold totals, get take and merge: add
+
+	AddsIdleMappings bool `json:"adds_idle_mappings"` // the job also has idleMappings, and idleInterval
 }
 
 func (e edit) editedMappings() (edited []flush.Mapping) {

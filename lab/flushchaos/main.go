@@ -56,7 +56,7 @@ func main() {
 
 	o := options{episodes: new(regexp.Regexp)}
 	flag.DurationVar(&o.duration, "duration", 3*time.Minute, "how long the random faults last on each database")
-	flag.TextVar(o.episodes, "episodes", regexp.MustCompile("likes|emptied|snapshot|copy|edit"), "play the episodes whose names match this regular expression")
+	flag.TextVar(o.episodes, "episodes", regexp.MustCompile("likes|emptied|snapshot|copy|edit|idle"), "play the episodes whose names match this regular expression")
 	flag.StringVar(&o.db, "db", "sqlite,sqlite-rollback,postgres,mariadb", "the databases; mysql is a further one")
 	flag.Uint64Var(&o.seed, "seed", 0, "decides the writes and the faults, but not their timing; 0 means a random seed")
 	flag.StringVar(&o.keep, "keep", "", "keep the logs in this folder")

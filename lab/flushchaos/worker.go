@@ -246,8 +246,14 @@ func (w *worker) config() flush.Config {
 		mappings = followMappings()
 	}
 
+	interval := passEvery
+	if w.Edit.AddsIdleMappings {
+		mappings = append(mappings, idleMappings()...)
+		interval = idleInterval
+	}
+
 	return flush.Config{
-		Job: job, Mappings: mappings, Batch: batch, Interval: passEvery, MaxParked: 1, Label: w.Name, Logger: w.log,
+		Job: job, Mappings: mappings, Batch: batch, Interval: interval, MaxParked: 1, Label: w.Name, Logger: w.log,
 		Trace: flush.Trace{
 			Began: func(epoch int64) { w.tell(event{Kind: began, Epoch: epoch}) },
 			Read:  func(int) { w.reported.open++ },
