@@ -88,7 +88,7 @@ func TestSlowPartsReportFigures(t *testing.T) {
 
 	var out strings.Builder
 	err := run(t.Context(), &out, options{
-		only: "distance,cluster,trips,search,follow,orphans,large", db: "sqlite", rows: 200, rounds: 1, silent: true,
+		only: "distance,cluster,trips,search,follow,orphans,large,idle", db: "sqlite", rows: 200, rounds: 1, silent: true,
 	})
 
 	require.NoError(t, err)
@@ -98,6 +98,7 @@ func TestSlowPartsReportFigures(t *testing.T) {
 		`\| 3 primaries \| SQLite \| queue \| [0-9.,]+ \|`, // the round trips
 		`\| sql queue \| updated_at( \| [0-9.,]+){4} \|`,
 		`\| one removal \| recheck: 5m \| [0-9.]+ \+`,
+		`\| followed keys \| 50 \| restart( \| [0-9,]+){2} \|`,
 		`searched( \| [0-9.,]+){3} \|`,
 		`20 mappings( \| [0-9.,]+){3} \|`,
 		`\| tracking( \| [0-9.,]+){6} \|`, // the delay with follow

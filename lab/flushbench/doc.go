@@ -17,6 +17,7 @@
 //	search       one scan for 100 counters among many other keys, and the keyspace walks for 20 mappings
 //	follow       change capture latency, and the commands sent while idle
 //	large        the cost of one change in a large sorted set, with and without recheck, and with -baseline
+//	idle         the load on Redis while nothing changes, and that of drain, verify and a restart
 //	application  the latency of an application that updates the rows that the flush increments
 //	load         the time and memory to repopulate an empty Redis, compared with the flush time
 //	memory       the worker's peak memory with backlogs of up to 10,000,000 entries
@@ -33,7 +34,7 @@
 //
 // The databases are sqlite (with write-ahead logging), sqlite-rollback (with a rollback journal), postgres and mariadb.
 //
-// The orphans, cluster, search, follow, large and memory parts use one database: PostgreSQL if -db lists it, and
+// The orphans, cluster, search, follow, large, idle and memory parts use one database: PostgreSQL if -db lists it, and
 // otherwise the first. The memory part prefers SQLite for its queue. The pools, distance and trips parts use SQLite
 // only if -db lists nothing else.
 //

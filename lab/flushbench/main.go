@@ -55,12 +55,12 @@ var parts = map[string]func(*bench, context.Context) error{
 	"speed": (*bench).measureSpeeds, "produce": (*bench).measureProducers, "take": (*bench).measureTakes, "far": (*bench).measureFarTakes,
 	"distance": (*bench).measureDistance, "cluster": (*bench).measureCluster, "trips": (*bench).measureTrips, "search": (*bench).measureSearch,
 	"follow": (*bench).measureFollow, "application": (*bench).measureApplication, "load": (*bench).measureLoads, "memory": (*bench).measureMemory,
-	"orphans": (*bench).measureOrphans, "pools": (*bench).measurePools, "large": (*bench).measureLargeKey,
+	"orphans": (*bench).measureOrphans, "pools": (*bench).measurePools, "large": (*bench).measureLargeKey, "idle": (*bench).measureIdle,
 }
 
 // The defaults of the lists, which have all choices.
 const (
-	allParts     = "speed,produce,take,orphans,far,pools,distance,cluster,trips,search,follow,large,application,load,memory"
+	allParts     = "speed,produce,take,orphans,far,pools,distance,cluster,trips,search,follow,large,idle,application,load,memory"
 	allDatabases = "sqlite,sqlite-rollback,postgres,mariadb"
 	allLayouts   = "mirror,follow,keys,hash,queue,sql,stream"
 )
