@@ -129,6 +129,7 @@ func (g *gate) track(ctx context.Context, watched map[*route.Route][]string, wor
 		},
 		OnProgress: func(upTo time.Time) {
 			updateAll(func(p *gatedPoll) { p.heardUpTo = upTo })
+			g.triggerExpiry(ctx, watched)
 		},
 	}
 
@@ -137,6 +138,20 @@ func (g *gate) track(ctx context.Context, watched map[*route.Route][]string, wor
 	if ctx.Err() == nil {
 		g.runner.Job.Log.Debug("idle polls can't be skipped", "error", err)
 		updateAll((*gatedPoll).backOff)
+	}
+}
+
+// triggerExpiry accesses the watched keys whose expiry would change rows. Among many keys with a TTL, Redis can take
+// minutes to remove and report an expired one that nobody accesses.
+func (g *gate) triggerExpiry(ctx context.Context, watched map[*route.Route][]string) {
+	var keys []string
+	for r := range watched {
+		if !r.Take && (r.DeletableShare() > 0 || r.ZeroesMissing) {
+			keys = append(keys, r.Mapper.Keys.Key(nil)) // without Take, a polled mapping has a fixed key
+		}
+	}
+	if len(keys) > 0 {
+		_, _ = g.runner.Job.Ledger.KeysExist(ctx, keys) // after a failure, the next call or the repair poll does it
 	}
 }
 

@@ -118,6 +118,19 @@ func TestChangeArrivesAfterTheGateLosesItsSubscription(t *testing.T) {
 	j.awaitSkip()
 }
 
+func TestGateNoticesThatAnUnreadKeyHasExpired(t *testing.T) {
+	testcost.Long(t, waitsLong)
+	skipWithoutGate(t)
+	t.Parallel()
+	board := flushtest.Leaderboard()
+	board.Missing = flush.Delete
+	j := startIdleBoard(flushtest.NewEnv(t, flushtest.StartRedis(t), board), slowInterval)
+	j.Do("DEBUG", "SET-ACTIVE-EXPIRE", "0") // as if it were busy with many other keys that have a TTL
+	j.Do("EXPIRE", "board", 12)             // long enough for polls to be skipped again
+
+	j.WaitForRows("SELECT count(*) FROM board", "0")
+}
+
 func TestGateOpensWhenARecheckIsDue(t *testing.T) {
 	testcost.Long(t, waitsLong)
 	skipWithoutGate(t)
