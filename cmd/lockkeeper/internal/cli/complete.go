@@ -35,7 +35,7 @@ func limitFileCompletion(c *cobra.Command) {
 	c.Flags().VisitAll(limit)
 	c.PersistentFlags().VisitAll(limit)
 
-	takesFiles := strings.Contains(c.Use, "COMMAND") || strings.Contains(c.Use, "DIR")
+	takesFiles := strings.Contains(c.Use, "COMMAND") || strings.Contains(c.Use, "DIR") || strings.HasSuffix(c.Use, MoreFilesUsage)
 	if c.ValidArgsFunction == nil && c.ValidArgs == nil && !takesFiles {
 		c.ValidArgsFunction = cobra.NoFileCompletions
 	}

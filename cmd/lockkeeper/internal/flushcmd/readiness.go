@@ -12,19 +12,30 @@ import (
 // that could take over.
 type readiness struct {
 	*cli.WatchedConn
+	jobs []jobReadiness
+}
+
+// Ready returns nil if Redis is responding and every job has been ready at least once.
+func (r *readiness) Ready() error {
+	for i := range r.jobs {
+		if !r.jobs[i].hasBeenReady() {
+			return errors.New("this worker is not ready yet; see its log for the cause")
+		}
+	}
+
+	return r.WatchedConn.Ready()
+}
+
+// A jobReadiness remembers whether the worker of one job has been ready.
+type jobReadiness struct {
 	engine   atomic.Pointer[flush.Engine] // nil while the worker waits for its database
 	wasReady atomic.Bool                  // never reset: a later database outage doesn't mean that this worker is misconfigured
 }
 
-// Ready returns nil if Redis is responding and the engine has been ready at least once.
-func (r *readiness) Ready() error {
-	if engine := r.engine.Load(); engine != nil && engine.IsReady() {
-		r.wasReady.Store(true)
+func (j *jobReadiness) hasBeenReady() bool {
+	if engine := j.engine.Load(); engine != nil && engine.IsReady() {
+		j.wasReady.Store(true)
 	}
 
-	if !r.wasReady.Load() {
-		return errors.New("this worker is not ready yet; see its log for the cause")
-	}
-
-	return r.WatchedConn.Ready()
+	return j.wasReady.Load()
 }
