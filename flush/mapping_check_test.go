@@ -82,7 +82,7 @@ func TestNewRejectsUnreachableMapping(t *testing.T) {
 
 			_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
 			assert.ErrorContains(t, err, "it is unreachable")
-			assert.Equal(t, strings.Contains(err.Error(), "a sql statement for each"), !tt.worksIfSwapped, err)
+			assert.Equal(t, strings.Contains(err.Error(), "a second job"), !tt.worksIfSwapped, err)
 
 			if tt.worksIfSwapped {
 				_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}})
