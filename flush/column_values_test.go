@@ -306,3 +306,36 @@ func TestDescribeDisambiguatesKeyPartAndField(t *testing.T) {
 		})
 	}
 }
+
+func TestNameWithoutIDGetsCommandThatRemovesIt(t *testing.T) {
+	byUser := func(source Source, name string) Mapping {
+		key := []Column{{Name: "post", Type: Int64}, {Name: "user", Type: Int64}}
+		return Mapping{Keys: "likes:{post}", Source: source, Each: &Each{Name: name}, Key: key}
+	}
+	mirror := Mapping{
+		Keys: "likes:{post}", Source: Sets,
+		Key: []Column{{Name: "post", Type: Int64}}, Columns: []Column{{Name: "member", Type: Int64}},
+	}
+
+	for name, tt := range map[string]struct {
+		mapping    Mapping
+		name, want string
+	}{
+		"set":                {mapping: byUser(Sets, "{user}"), name: "undefined", want: ": remove it with SREM likes:7 undefined"},
+		"sorted set":         {mapping: byUser(SortedSets, "{user}"), name: "None", want: ": remove it with ZREM likes:7 None"},
+		"hash":               {mapping: byUser(Hashes, "{user}"), name: "null", want: ": remove it with HDEL likes:7 null"},
+		"mirror":             {mapping: mirror, name: "", want: ": remove it with SREM likes:7 ''"},
+		"part of a name":     {mapping: byUser(Sets, "$u {user}"), name: "$u nil", want: ": remove it with SREM likes:7 '$u nil'"},
+		"possibly a real ID": {mapping: byUser(Sets, "{user}"), name: "ann", want: ": correct it, or use the type text"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mapper := tt.mapping.compile(sharesRows).Mapper
+			item := &rows.Item{Kind: mapper.Kind(), Key: "likes:7", Name: tt.name}
+
+			bad := mapper.Row(item, []any{int64(7)}, make([]any, mapper.Width()))
+
+			require.NotEqual(t, bad, nil)
+			assert.True(t, strings.HasSuffix(bad.Reason, tt.want), bad.Reason)
+		})
+	}
+}
