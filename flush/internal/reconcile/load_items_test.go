@@ -3,9 +3,11 @@ package reconcile_test
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 const (
@@ -70,4 +72,50 @@ func TestFlushBeforeLoadDeletesImportedRows(t *testing.T) {
 	env.PassUntilIdle(env.NewSession())
 
 	env.AssertRows(selectScores, "ann 5;bob 2")
+}
+
+const selectLikes = "SELECT post_id, user_id FROM likes ORDER BY 1, 2"
+
+// likeRows keeps a row for each member of the sets likes:ID.
+func likeRows() flush.Mapping {
+	return flush.Mapping{
+		Keys: "likes:{post_id}", Source: flush.Sets, Each: &flush.Each{Name: "{user_id}"}, Scan: time.Hour, Missing: flush.Delete,
+		Table: "likes", Create: true, Key: flushtest.Columns("post_id int64", "user_id int64"),
+	}
+}
+
+func TestLastEntryRemovedAfterLoadLosesItsRow(t *testing.T) {
+	t.Parallel()
+	for name, beforeLoad := range map[string]func(env *flushtest.Env){
+		"the load creates the key":  func(*flushtest.Env) {},
+		"Redis already has the key": func(env *flushtest.Env) { env.Do("SADD", "likes:8", 1) },
+		"Redis has lost its data": func(env *flushtest.Env) {
+			env.RunPass()
+			env.Do("FLUSHALL")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), likeRows())
+			env.Exec("INSERT INTO likes (post_id, user_id) VALUES (7, 1), (7, 2), (8, 1)")
+			beforeLoad(env)
+			env.Load(flush.LoadOptions{})
+
+			env.Do("SREM", "likes:8", 1)
+			env.ScanAndPass(env.NewSession())
+
+			env.AssertRows(selectLikes, "7 1;7 2")
+		})
+	}
+}
+
+func TestLoadKeepsDigestsOfUnchangedKeys(t *testing.T) {
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), likeRows())
+	env.Do("SADD", "likes:7", 1)
+	env.ScanAndPass(env.NewSession())
+	env.Exec("INSERT INTO likes (post_id, user_id) VALUES (8, 1)")
+
+	env.Load(flush.LoadOptions{})
+
+	assert.Equal(t, env.ScanTable("likes").Changed, 1, "only likes:8 has changed")
 }

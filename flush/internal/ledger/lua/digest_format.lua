@@ -3,6 +3,7 @@
 
 local DIGEST_GONE = 'gone' -- the key is missing, and its rows are deleted or about to be
 local DIGEST_KEPT = 'kept' -- the key may have rows; this matches no value, so the next scan sees a change
+-- A load stores 'unknown' (SumUnknown), which needs no special case: it is an ordinary digest that matches no value.
 
 -- A scan adds this prefix if the key was already dirty, because a worker may be writing another value.
 local UNCONFIRMED = '?'
