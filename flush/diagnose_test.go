@@ -409,6 +409,7 @@ func TestExpiryRemedyCoversDecreasingCounters(t *testing.T) {
 
 	findings := diagnoseJob(env)
 
+	assert.Contains(t, fmt.Sprint(findings), "restore the expired keys from their rows (flush load) and remove the TTL")
 	assert.Contains(t, fmt.Sprint(findings), "from its row and then set merge: max, which discards smaller values (merge: replace if the counter can decrease)")
 }
 
