@@ -17,27 +17,29 @@ import (
 )
 
 // taskPages are runbooks: each section applies only in a particular situation.
-var taskPages = []string{"docs/operations/flush.md", "docs/operations/maintenance.md"}
+var taskPages = []string{cutoverGuide, "docs/operations/flush.md", "docs/operations/maintenance.md"}
 
 // tasks has a function for each runbook section that has commands or describes a procedure. It sets up the situation,
 // follows the prose, runs the section's code blocks, and checks the result. The application keeps writing unless the
 // section stops it, and the rows must match its count.
 var tasks = map[string]func(*task){
-	"Running a flush":                               controlJob,
-	"When Redis loses its data":                     refillRedis,
+	"Cut over":                  cutOver,
+	"Running a flush":           controlJob,
+	"When Redis loses its data": refillRedis,
 	"When Redis is restored from an older snapshot": keepRowsAfterRollback,
-	"After a restore":                               acceptRestore,
-	"Dropped tables":                                replaceDroppedTables,
-	"Parked keys":                                   retryParked,
-	"Troubleshoot flush lag":                        findLateRows,
-	"Compare keys with rows":                        repairRows,
-	"Rename a column":                               renameColumn,
-	"Remove a job":                                  removeJob,
-	"Change a password":                             changePassword,
-	"Back up and restore":                           restoreDump,
-	"Upgrade or move PostgreSQL":                    movePostgres,
-	"Upgrade or move Redis":                         moveRedis,
-	"Remove Lockkeeper":                             removeLockkeeper,
+	"After a restore":             acceptRestore,
+	"Database clones and staging": startStaging,
+	"Dropped tables":              replaceDroppedTables,
+	"Parked keys":                 retryParked,
+	"Troubleshoot flush lag":      findLateRows,
+	"Compare keys with rows":      repairRows,
+	"Rename a column":             renameColumn,
+	"Remove a job":                removeJob,
+	"Change a password":           changePassword,
+	"Back up and restore":         restoreDump,
+	"Upgrade or move PostgreSQL":  movePostgres,
+	"Upgrade or move Redis":       moveRedis,
+	"Remove Lockkeeper":           removeLockkeeper,
 }
 
 // variants has functions that follow a section again, in another situation.
@@ -54,8 +56,7 @@ type task struct {
 }
 
 // followTasks runs each section of a page with new data.
-func followTasks(t *testing.T, m *machine, u usedKeys, files map[string]string, blocks []block) {
-	page := blocks[0].page
+func followTasks(t *testing.T, m *machine, u usedKeys, files map[string]string, page string, blocks []block) {
 	text, err := os.ReadFile(filepath.Join("..", page))
 	require.NoError(t, err)
 
@@ -322,6 +323,40 @@ func acceptRestore(k *task) {
 
 	count := k.finish("views")
 	k.assertCount(k.sqlite(viewsQuery), count-lost)
+}
+
+// startStaging clones the database twice, while production keeps running.
+func startStaging(k *task) {
+	k.countInPostgres()
+	k.startAndDrain("players")
+	k.startNewPostgres()
+	k.mustRun("export PRODUCTION=$OLD STAGING=$NEW PRODUCTION_REDIS=$LOCKKEEPER_REDIS")
+	steps := k.blocks
+
+	for range 2 {
+		k.blocks = steps
+		k.runNextBlock()
+		k.runNextBlock()
+		views := k.atoi(k.postgres(viewsQuery))
+
+		k.redis("HINCRBY player:7 points 1")
+		k.redis("INCRBY views:7 5")
+		k.drain("players")
+		k.mustRun("lockkeeper flush status --check -f players.yaml")
+		assert.Equal(k, k.postgres("SELECT name, score FROM player WHERE id = 7"), "Ann|13")
+		k.assertCount(k.postgres(viewsQuery), views+5)
+
+		production := k.services[:1:1]
+		k.services = k.services[1:]
+		k.stop()
+		k.services = production
+		k.redis("FLUSHDB")
+		k.postgres("DROP OWNED BY flusher")
+	}
+
+	k.mustRun("export LOCKKEEPER_REDIS=$PRODUCTION_REDIS && unset LOCKKEEPER_DATABASE")
+	k.assertTotals(0)
+	assert.Equal(k, k.postgres("SELECT score FROM player WHERE id = 7"), "12")
 }
 
 func replaceDroppedTables(k *task) {
