@@ -27,7 +27,7 @@ const (
 // visitor is not valid UTF-8, and contains an escape sequence of PostgreSQL's bytea text format.
 const visitor = "\xff\x00\\101"
 
-// Keep docs/reference/versions.md in sync with these setups.
+// docs/reference/versions.md lists the drivers and clients of these setups.
 func TestServiceWithDefaultSettings(t *testing.T) {
 	testcost.Long(t, "the end-to-end suite")
 	const mysqlOptions = "charset=utf8mb4&parseTime=True&loc=Local"
