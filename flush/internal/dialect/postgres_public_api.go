@@ -19,17 +19,9 @@ WHERE t.oid IN (to_regclass('lockkeeper_fence'), to_regclass('lockkeeper_taken')
   AND NOT (SELECT ` + postgresSwitchesRole + ` AND bool_or(source ~* ('[[:<:]]' || r.rolname || '[[:>:]]')) FROM called)
 GROUP BY t.oid ORDER BY t.oid`
 
-// HideFromPublicAPI revokes the privileges of the roles anon and authenticated on Lockkeeper's own tables, and returns
-// the statements that this took. Supabase grants every new table to those roles, so any visitor could otherwise read and
-// delete parked entries. It skips the tables that this user doesn't own. customSQL has the job's statements.
-func (db *DB) HideFromPublicAPI(ctx context.Context, pool *sql.DB, customSQL string) (revokes []string, err error) {
-	text := db.server.facts().publicAPIQuery
-	if text == "" {
-		return nil, nil
-	}
-
+func (postgres) hideFromPublicAPI(ctx context.Context, db *DB, pool *sql.DB, customSQL string) (revokes []string, err error) {
 	err = db.WithSettings(ctx, pool, func(q Queryer) (err error) {
-		revokes, err = queryColumn[string](ctx, q, text, customSQL)
+		revokes, err = queryColumn[string](ctx, q, postgresPublicAPIQuery, customSQL)
 		if err != nil || len(revokes) == 0 {
 			return err
 		}
