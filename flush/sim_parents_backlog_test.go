@@ -36,7 +36,7 @@ func sqlQueue(table string, source Source) Mapping {
 	if source == Streams {
 		m.Values[0].Field = "n"
 	} else {
-		m.Each = &Each{Value: EachJSON}
+		m.Each = &Each{Value: EachJSON, Oldest: Left}
 	}
 	return m
 }
