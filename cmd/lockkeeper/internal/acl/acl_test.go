@@ -2,6 +2,7 @@ package acl_test
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -182,4 +183,21 @@ func TestMissingNeverProbesApplicationKey(t *testing.T) {
 
 	assert.Equal(t, server.Do(t, "LLEN", "log").(int64), 3)
 	assert.Len(t, missing, 2)
+}
+
+// A command on a rare path would otherwise fail only in production.
+func TestSchedulerMayRunEveryCommandOfItsScripts(t *testing.T) {
+	allowed := acl.Locks(lockkeeper.DefaultPrefix).And(acl.Schedule()).Commands
+	files, err := filepath.Glob("../../../../schedule/internal/jobstore/lua/*.lua")
+	require.NoError(t, err)
+	require.NotEqual(t, len(files), 0)
+
+	call := regexp.MustCompile(`redis\.call\('(\w+)'`)
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		require.NoError(t, err)
+		for _, match := range call.FindAllStringSubmatch(string(source), -1) {
+			assert.True(t, slices.Contains(allowed, strings.ToLower(match[1])), "the ACL rule must allow", match[1], file)
+		}
+	}
 }

@@ -42,7 +42,9 @@ local isPendingTick = kind == 'tick' and readDoneUntilMs(stateKey) < tonumber(nu
 local endedUs
 if failure ~= '' and running == '' then
   local startedUs, failedUs, failedOn = string.match(failure, '^(%d+) (%d+) (.*)$')
-  local last, started, ended = unpack(redis.call('HMGET', stateKey, 'last', 'started', 'ended'))
+  local last = redis.call('HGET', stateKey, 'last')
+  local started = redis.call('HGET', stateKey, 'started')
+  local ended = redis.call('HGET', stateKey, 'ended')
   local endedFence = tonumber(string.match(ended or '', '^%d+') or '0') -- a leader uses one token for many runs
   local hasLaterAttempt = endedFence > tonumber(fence) or (tonumber(started or '') or 0) * 1000 > tonumber(startedUs)
   local isReady = isDone and last and not isPendingTick or isIncomplete and isPendingTick

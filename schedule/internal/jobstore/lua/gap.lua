@@ -19,8 +19,9 @@ end
 -- readGap returns the stored gap, without the ticks that an operator's action or a catch-up deadline has skipped.
 -- parseState in state.go does the same.
 local function readGap(stateKey)
-  local gap, since, missed = unpack(redis.call('HMGET', stateKey, 'gap', 'since', 'missed'))
-  local afterMs, beforeMs = parseGap(gap)
+  local afterMs, beforeMs = parseGap(redis.call('HGET', stateKey, 'gap'))
+  local since = redis.call('HGET', stateKey, 'since')
+  local missed = redis.call('HGET', stateKey, 'missed')
   return math.max(afterMs, tonumber(since or '') or 0, tonumber(missed or '') or 0), beforeMs
 end
 
