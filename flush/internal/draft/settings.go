@@ -180,11 +180,14 @@ func (m *mapping) printTable(f *form) {
 	}
 
 	isConfirmedByFlag := m.Column != "" && !m.expires()
-	if m.As == Copy && m.hasRows && m.hasValues() && !isConfirmedByFlag {
+	if m.As == Copy && m.mayHaveApplicationRows() && m.hasValues() && !isConfirmedByFlag {
 		f.confirm("Does this data change only in Redis? If the Redis keys are a cache of the table, don't flush them: " +
 			"stale values would OVERWRITE edits made in SQL.")
 	}
 }
+
+// mayHaveApplicationRows reports whether the table may have rows that no flush has written.
+func (m *mapping) mayHaveApplicationRows() bool { return m.hasRows && !m.table.isVersioned }
 
 // hasValues reports whether an entry has anything to write besides its key.
 func (m *mapping) hasValues() bool { return len(m.withRole(namedField, wholeValue, tally)) > 0 }
@@ -194,7 +197,7 @@ func (m *mapping) write() string {
 	switch {
 	case m.key.width() == 0 && m.As == Queue:
 		return insert
-	case m.table.isNew, !m.hasValues(), m.As.copies() && !m.hasRows:
+	case m.table.isNew, !m.hasValues(), m.As.copies() && !m.mayHaveApplicationRows():
 		return upsert
 	case m.belongsToExistingRow():
 		return update

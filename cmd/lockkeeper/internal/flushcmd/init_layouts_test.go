@@ -91,6 +91,16 @@ func TestInitNeedsOneRunOnDatabaseServers(t *testing.T) {
 	}
 }
 
+func TestInitAsksNothingAboutAMirrorsOwnTable(t *testing.T) {
+	t.Parallel()
+	layout{
+		tables: "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, lockkeeper_version bigint NOT NULL DEFAULT 0); " +
+			"INSERT INTO page VALUES (1, 4, 1)",
+		keys: "HSET page:1 hits 5; HSET page:2 hits 6", args: "page:* --table page --as copy",
+		query: "SELECT id, hits FROM page ORDER BY id", wantRows: "1 5, 2 6",
+	}.run(t, newSQLite(t))
+}
+
 // The form of a queue inserts rows, but says how to update them instead. Those edits must be all that it takes.
 func TestInitQueueCanUpdateRows(t *testing.T) {
 	t.Parallel()
