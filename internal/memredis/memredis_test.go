@@ -259,7 +259,7 @@ func TestCommandsOfAllScriptsAreKnown(t *testing.T) {
 		"COUNT", "CREATE", "GROUPS", "KEEPTTL", "LIMIT", "MATCH", "MAXLEN", "MINID", "NUMSUB", "PXAT", "SETID",
 		"NOVALUES", "WITHSCORES", "WRONGTYPE", "INVALIDOBJ",
 		"CLUSTER", "SLOTS", // sent only to a cluster
-		"EVALSHA", // a script checks the permission, but doesn't call it
+		"EVALSHA", "CLIENT", "TRACKING", "SUBSCRIBE", // a script checks the permission, but doesn't call them
 	}
 	word := regexp.MustCompile(`'([A-Z]{3,})'|(?:call|ask)(?:\(|, )'(\w+)'`)
 
