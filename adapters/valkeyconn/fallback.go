@@ -126,5 +126,10 @@ func needsReconnect(result valkey.ValkeyResult) bool {
 
 func isFromReplica(result valkey.ValkeyResult) bool {
 	reply, isReply := valkey.IsValkeyErr(result.Error())
-	return isReply && script.IsFromReplica(reply.Error())
+	if !isReply {
+		return false
+	}
+
+	// Redis 6 wraps a script's READONLY in another error, but it refuses WAIT plainly.
+	return script.IsFromReplica(reply.Error()) || script.IsWaitOnReplica(reply.Error())
 }
