@@ -104,7 +104,7 @@ func (c *catchUp) readStoredInserts(ctx context.Context) (storedInserts, error) 
 			isRetried := s.consumer.Retries().Get(record.ID).Reason != retry.None
 			mayWaitForChild := isRetried && slices.Contains(c.cycle, r) && r.KeyedUpdate != nil
 			if slices.Contains(inserters, r) && !mayWaitForChild {
-				stored.addEntry(r, batch.ItemOf(&record), isRetried)
+				stored.addEntry(r, c.search.child, batch.ItemOf(&record), isRetried)
 			}
 		}
 	}

@@ -25,13 +25,18 @@ func newStoredInserts(key *dialect.RowKey) storedInserts {
 
 // addEntry adds the rows of a consumed entry. Unless the mapping writes a key's column itself, any of the entry's
 // values may end up there. If the entry is invalid, so may any word of its text.
-func (s *storedInserts) addEntry(r *route.Route, item *rows.Item, isRetried bool) {
+//
+// An update whose mapping names r in "after" passes an invalid entry, which no plain retry can write.
+func (s *storedInserts) addEntry(r, update *route.Route, item *rows.Item, isRetried bool) {
 	set := s.parked
 	if isRetried {
 		set = s.retried
 	}
 	change := batch.Change{Route: r, Cells: make([]any, r.Mapper.Width())}
 	isInvalid := change.Convert(item, nil).IsRejected()
+	if isInvalid && slices.Contains(update.After, r) {
+		return
+	}
 
 	for _, part := range s.key.Parts {
 		cell := -1

@@ -139,6 +139,24 @@ func TestKeyedUpdateIsParkedOnlyWithItsOwnInsert(t *testing.T) {
 	}, ticketQueue("patches", patchTicket, "INSERT INTO history VALUES (:id)"), newTickets())
 }
 
+func TestKeyedUpdateWithAfterPassesAnInvalidInsert(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	patches := ticketQueue("patches", patchTicket)
+	patches.After = []string{"tickets"}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), patches, newTickets())
+	env.Exec(createTickets)
+	pushTicket(env, "new", 1, "bad") // the table rejects this one
+	env.Do("RPUSH", "new", `{"state": "new", "id": 2`)
+	pushTicket(env, "patches", 1, "paid")
+	pushTicket(env, "patches", 2, "paid")
+
+	stats := env.RunPass()
+
+	assert.Equal(t, stats.Dropped, 1)
+	env.AssertRows(countStored+" WHERE mapping = 'patches'", "1")
+}
+
 func TestKeyedUpdateWaitsWhileItsInsertIsRetried(t *testing.T) {
 	testcost.Long(t, "waits for retries")
 	t.Parallel()
