@@ -351,6 +351,21 @@ func (f *crontabFixture) hasField(job, field string) bool {
 	return f.server.Do(f.t, "HEXISTS", "lockkeeper:schedule:{app/"+job+"}:state", field) == int64(1)
 }
 
+// awaitPausedNames waits until n job names are paused. A scheduler copies a pause before it plans a run, but may
+// register the job first.
+func (f *crontabFixture) awaitPausedNames(n int) {
+	f.t.Helper()
+	redistest.WaitFor(f.t, fmt.Sprint(n, " job names are paused"), func() bool {
+		paused := 0
+		for _, key := range f.server.Do(f.t, "KEYS", "lockkeeper:schedule:{app/*}:state").([]any) {
+			if f.server.Do(f.t, "HEXISTS", key.(string), "pause") == int64(1) {
+				paused++
+			}
+		}
+		return paused == n
+	})
+}
+
 func TestNamedEntryKeepsItsPauseAndHistory(t *testing.T) {
 	t.Parallel()
 	f := newCrontabFixture(t)
@@ -358,22 +373,23 @@ func TestNamedEntryKeepsItsPauseAndHistory(t *testing.T) {
 	f.run("schedule pause --reason audit "+derived.Name).Assert(t, cli.ExitOK, "", "")
 	process.Stop()
 
-	process, job := f.deploy(thisVersion, "# lockkeeper: name=invoices", "@yearly echo first")
-	assert.NotEqual(t, job.Paused, nil, "after adding the name")
+	process, _ = f.deploy(thisVersion, "# lockkeeper: name=invoices", "@yearly echo first")
+	f.awaitPausedNames(2)
 	f.run("schedule trigger invoices --wait").Assert(t, cli.ExitOK, "", "")
 	monitored := clitest.Run(t, "__complete", "schedule", "trigger", "--redis", f.server.URL(), "").Stdout
 	assert.Contains(t, monitored, "app/invoices")
 	assert.NotContains(t, monitored, derived.Name, "it would double each alert")
 	process.Stop()
 
-	process, job = f.deploy(thisVersion, "# lockkeeper: name=invoices", "@monthly echo second")
+	process, job := f.deploy(thisVersion, "# lockkeeper: name=invoices", "@monthly echo second")
 	assert.NotEqual(t, job.Paused, nil, "after the edit")
 	assert.NotEqual(t, job.Succeeded, nil, "after the edit")
+	f.awaitPausedNames(3) // the next name inherits the pause from the edited line's generated name
 	process.Stop()
 
 	_, job = f.deploy(thisVersion, "# lockkeeper: name=billing", "@monthly echo second")
 	assert.Equal(t, job.Name, "billing")
-	assert.NotEqual(t, job.Paused, nil, "after changing the name")
+	f.awaitPausedNames(4)
 }
 
 const entryWithToken = `@yearly AUTH="Bearer TOKEN" true`
