@@ -24,7 +24,9 @@ CREATE TABLE blog_article (id bigint PRIMARY KEY, views bigint NOT NULL);
 CREATE TABLE posts (id bigint PRIMARY KEY, views bigint, likes bigint);
 CREATE TABLE files (id bigint PRIMARY KEY, downloads bigint);
 CREATE TABLE users (id bigint PRIMARY KEY, seen_at timestamptz);
-CREATE TABLE likes (user_id bigint, post_id bigint, liked boolean, PRIMARY KEY (user_id, post_id));
+CREATE TABLE likes (user_id bigint, post_id bigint, PRIMARY KEY (post_id, user_id));
+CREATE TABLE post_views (post_id bigint, day date, views bigint NOT NULL, PRIMARY KEY (post_id, day));
+CREATE TABLE chats (id bigint PRIMARY KEY, last_body text, last_at timestamptz);
 CREATE TABLE daily_stats (day date PRIMARY KEY, views bigint, visitors bigint);
 CREATE TABLE visits (user_id bigint, created_at timestamptz);
 CREATE TABLE scores (player text PRIMARY KEY, points bigint);
@@ -36,6 +38,7 @@ INSERT INTO blog_article SELECT * FROM articles;
 INSERT INTO files SELECT * FROM articles;
 INSERT INTO posts SELECT id, views, 1 FROM articles;
 INSERT INTO users (id) SELECT id FROM articles;
+INSERT INTO chats (id) SELECT id FROM articles;
 INSERT INTO totals VALUES (0)`
 
 // recipeWrites maps each key pattern in the manual to what its application sends; see writeSamples.
@@ -45,7 +48,9 @@ var recipeWrites = map[string]string{
 	"views_{day}":     "HINCRBY views_20260102 post_# 1",
 	"downloads:{id}":  "SET downloads:# #003",
 	"last_seen":       "HSET last_seen # 1767225600",
-	"likes":           "HSET likes #::7 1",
+	"likes:{post_id}": "SADD likes:# 7 8",
+	"daily:{day}":     "HINCRBY daily:2026-01-02 # 1",
+	"messages":        `RPUSH messages {"chat":#,"body":"Hi","at":"2026-01-02T18:30:00Z"}`,
 	"likes:{id}":      "SADD likes:# ann bob",
 	"pv:{day}":        "INCR pv:2026-01-02",
 	"uv:{day}":        "PFADD uv:2026-01-02 user#",
