@@ -32,21 +32,12 @@ local waitOptions  = ARGV[5] -- see queue.lua; nil if the caller doesn't wait
 local waitingSince = ARGV[6] -- server time; nil or '' means now
 local sighting     = ARGV[7] -- see lost.lua; nil unless the caller has seen a holder while waiting
 
--- Server times are microseconds, as decimal strings. Comparing lengths and then digits is faster than converting them.
-local time = redis.call('TIME')
-local now = #time[2] == 6 and time[1] .. time[2] or time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 if deadline ~= '0' and (#now > #deadline or (#now == #deadline and now > deadline)) then
   return {'late', now}
 end
 
-local pauseMs, pauseError
-if pauseKey then
-  -- include: pause.lua
-  pauseMs, pauseError = updateFailoverPause(pauseKey, now)
-  if pauseError then
-    return pauseError
-  end
-end
+-- include: pause_check.lua
 
 if sighting and not pauseMs then -- a failover pause outlasts every lease
   -- include: read.lua

@@ -20,9 +20,7 @@ end
 -- include: read.lua
 -- include: fence.lua
 
--- Server times are microseconds, as decimal strings. Comparing lengths and then digits is faster than converting them.
-local time = redis.call('TIME')
-local now = #time[2] == 6 and time[1] .. time[2] or time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 
 -- The fast path applies if there is a deadline that hasn't passed, no lock has a holder or waiters, and no failover
 -- pause is in effect.

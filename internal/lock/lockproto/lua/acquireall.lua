@@ -41,17 +41,8 @@ if redis.call('EXISTS', unpack(KEYS, 1, locksAndQueues)) > 0 then
   return held and -1 - held or 0
 end
 
--- Server times are microseconds, as decimal strings. Comparing lengths and then digits is faster than converting them.
-local time = redis.call('TIME')
-local now = #time[2] == 6 and time[1] .. time[2] or time[1] .. string.sub('000000' .. time[2], -6)
-local pauseMs, pauseError
-if pauseKey then
-  -- include: pause.lua
-  pauseMs, pauseError = updateFailoverPause(pauseKey, now)
-  if pauseError then
-    return pauseError
-  end
-end
+-- include: now.lua
+-- include: pause_check.lua
 local isLate = deadline ~= '0' and (#now > #deadline or (#now == #deadline and now > deadline))
 if pauseMs or isLate then
   return 0

@@ -13,8 +13,7 @@ local pauseKey      = FAILOVER_PAUSE_US and KEYS[#KEYS] -- see pause.lua; script
 local expectedFence = ARGV[1]
 
 local value = redis.pcall('GET', lockKey)
-local time = redis.call('TIME')
-local now = time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 if type(value) == 'table' then
   if string.sub(value.err, 1, 9) ~= 'WRONGTYPE' then
     return value
@@ -25,14 +24,7 @@ if not value or string.match(value, '^lk1:[^:]+:([1-9]%d*):[1-9]%d*:') ~= expect
   return {value, redis.call('PTTL', lockKey), now}
 end
 
-local pauseMs, pauseError
-if pauseKey then
-  -- include: pause.lua
-  pauseMs, pauseError = updateFailoverPause(pauseKey, now)
-  if pauseError then
-    return pauseError
-  end
-end
+-- include: pause_check.lua
 
 -- include: read.lua
 -- include: fence.lua

@@ -11,8 +11,7 @@ local maxHolders  = ARGV[1]
 
 -- include: read.lua
 
-local time = redis.call('TIME')
-local now = time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 local reply = {now}
 local isGroup = string.sub(readOrEmpty('GET', lockKey) or '', 1, 5) == 'lk1:*'
 if isGroup then

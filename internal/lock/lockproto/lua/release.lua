@@ -48,8 +48,7 @@ if isHolder and usedFence == '' and not successor and redis.call('EXISTS', queue
   return 1
 end
 
-local time = redis.call('TIME')
-local now = time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 
 -- An owner that doesn't hold the lock leaves the queue. If a placeholder stands for this owner or for an earlier holder,
 -- it continues below and releases that.
@@ -93,14 +92,7 @@ if not isHolder then
   end
 end
 
-local pauseMs, pauseError
-if pauseKey then
-  -- include: pause.lua
-  pauseMs, pauseError = updateFailoverPause(pauseKey, now)
-  if pauseError then
-    return pauseError
-  end
-end
+-- include: pause_check.lua
 
 -- include: read.lua
 -- include: fence.lua

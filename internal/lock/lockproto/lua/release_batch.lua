@@ -41,8 +41,8 @@ if redis.call('EXISTS', unpack(queueKeys)) == 0 then
 
   -- With Sentinel, every release is repeated, and normally finds nothing left to remove.
   if #notHeldIndexes > 0 and redis.call('EXISTS', unpack(notHeldWaitersKeys)) == 0 then
-    local time = redis.call('TIME')
-    local notHeldReply = {time[1] .. string.sub('000000' .. time[2], -6)}
+    -- include: now.lua
+    local notHeldReply = {now}
     for _, i in ipairs(notHeldIndexes) do
       replies[i] = notHeldReply
     end

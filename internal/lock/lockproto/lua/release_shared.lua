@@ -61,16 +61,8 @@ if value and not value.err and not rewriteCounter and not expectedFence and redi
   end
 end
 
-local time = redis.call('TIME')
-local now = time[1] .. string.sub('000000' .. time[2], -6)
-local pauseMs, pauseError
-if pauseKey then
-  -- include: pause.lua
-  pauseMs, pauseError = updateFailoverPause(pauseKey, now)
-  if pauseError then
-    return pauseError
-  end
-end
+-- include: now.lua
+-- include: pause_check.lua
 
 -- include: read.lua
 -- include: fence.lua

@@ -9,8 +9,7 @@ local lockKeys = KEYS -- on a cluster, all are in one hash slot
 -- include: value.lua
 
 local useGetRange = mayUseGetRange(lockKeys[1])
-local time = redis.call('TIME')
-local now = time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 local reply = {now}
 for i, lockKey in ipairs(lockKeys) do
   local value = readTruncated(redis.pcall, lockKey, useGetRange)

@@ -29,20 +29,12 @@ local oldOwnerPrefix = ARGV[5] -- 'lk1:OWNER:'
 local aboveFence     = ARGV[6] -- the new fencing token must exceed this one
 local isRestore      = ARGV[7] == 'restore'
 
-local time = redis.call('TIME')
-local now = time[1] .. string.sub('000000' .. time[2], -6)
+-- include: now.lua
 if deadline ~= '0' and tonumber(now) > tonumber(deadline) then
   return {'late', now}
 end
 
-local pauseMs, pauseError
-if pauseKey then
-  -- include: pause.lua
-  pauseMs, pauseError = updateFailoverPause(pauseKey, now)
-  if pauseError then
-    return pauseError
-  end
-end
+-- include: pause_check.lua
 
 -- include: read.lua
 -- include: fence.lua

@@ -15,8 +15,8 @@ local ttlMs = ARGV[2]
 -- include: lease.lua
 -- include: group.lua
 
-local time = redis.call('TIME')
-local lock = loadAndPruneLock(keys, time[1] .. string.sub('000000' .. time[2], -6))
+-- include: now.lua
+local lock = loadAndPruneLock(keys, now)
 local lease = findLease(keys, lock.nowMs, lock.value, owner)
 if not lease then
   return 0
