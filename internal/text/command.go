@@ -56,14 +56,23 @@ func (b CommandBuilder) LineFor(subcommand, name string, flags ...string) string
 	return b.Line(slices.Concat(words, []string{name}, flags)...)
 }
 
+// ConnectionFlags returns a copy of Flags without --prefix and its value.
+func (b CommandBuilder) ConnectionFlags() (flags []string) {
+	for flag := range slices.Chunk(b.Flags, 2) {
+		if flag[0] != "--prefix" {
+			flags = append(flags, flag...)
+		}
+	}
+
+	return flags
+}
+
 // StripConnection removes the Redis URL, connection flags and password variables from the commands that b has formatted
 // within a message. It keeps --prefix. The result is a single [Line].
 func (b CommandBuilder) StripConnection(message string) string {
 	parts := []string{" --redis " + ShellWord(b.RedisURL)}
-	for flag := range slices.Chunk(b.Flags, 2) {
-		if flag[0] != "--prefix" {
-			parts = append(parts, " "+ShellLine(flag))
-		}
+	for flag := range slices.Chunk(b.ConnectionFlags(), 2) {
+		parts = append(parts, " "+ShellLine(flag))
 	}
 
 	for _, name := range b.PasswordVariables {

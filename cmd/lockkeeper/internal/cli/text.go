@@ -80,6 +80,15 @@ func Fprintf(w io.Writer, format string, args ...any) error {
 // Printf calls Fprintf for standard output.
 func (a *App) Printf(format string, args ...any) error { return Fprintf(a.Stdout, format, args...) }
 
+// PrintResult prints the message of an operation that has succeeded, or returns its error.
+func (a *App) PrintResult(message string, err error) error {
+	if err != nil {
+		return err
+	}
+
+	return a.Printf("%s\n", message)
+}
+
 // Notef calls Fprintf for standard error, where a failed write can't be reported.
 func (a *App) Notef(format string, args ...any) { _ = Fprintf(a.Stderr, format, args...) }
 

@@ -20,7 +20,7 @@ func nowCommand(a *cli.App) *cobra.Command {
 second. To wait until the changes are written, use flush drain.`,
 		Example: `  lockkeeper flush now -f players.yaml`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.printOutcome(c.operations().Now(ctx)) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.PrintResult(c.operations().Now(ctx)) })
 		},
 	}
 }
@@ -31,15 +31,6 @@ func (c *console) operations() *operate.Flush {
 		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
 		Job: c.Job, Inspect: c.status, NamesOf: c.NamesOf, IsObserver: c.isByName,
 	}
-}
-
-// printOutcome prints an operation's result message, or returns its error.
-func (c *console) printOutcome(done string, err error) error {
-	if err != nil {
-		return err
-	}
-
-	return c.Printf("%s\n", done)
 }
 
 func pauseCommand(a *cli.App) *cobra.Command {
@@ -84,7 +75,7 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 		p.By = c.User()
 	}
 
-	return c.printOutcome(c.operations().Pause(ctx, p))
+	return c.PrintResult(c.operations().Pause(ctx, p))
 }
 
 func resumeCommand(a *cli.App) *cobra.Command {
@@ -135,7 +126,7 @@ func (c *console) resume(ctx context.Context, table string, accepted operate.Acc
 	case accepted.Empty && table != "":
 		return cli.Usagef("--accept-empty applies to the whole job; remove --table, after loading any tables you need with %s", c.Command("load --table TABLE"))
 	case accepted.Empty || accepted.Restored:
-		return c.printOutcome(c.operations().Accept(ctx, accepted))
+		return c.PrintResult(c.operations().Accept(ctx, accepted))
 	}
 
 	if unknown := c.CheckTable(table); unknown != nil { // a table can be paused, and then removed from the file
@@ -144,7 +135,7 @@ func (c *console) resume(ctx context.Context, table string, accepted operate.Acc
 		}
 	}
 
-	return c.printOutcome(c.operations().Resume(ctx, table))
+	return c.PrintResult(c.operations().Resume(ctx, table))
 }
 
 func stepDownCommand(a *cli.App) *cobra.Command {
@@ -195,5 +186,5 @@ func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration
 		return cli.Timeout(fmt.Errorf("%s did not step down within %s, but may still do so; see %s", asked.Who, timeout, c.Command("status")))
 	}
 
-	return c.printOutcome(done, err)
+	return c.PrintResult(done, err)
 }

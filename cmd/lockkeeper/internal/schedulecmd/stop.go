@@ -74,7 +74,7 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	}
 
 	message, run, err := c.operations().Stop(ctx, job, o.run, o.Stop)
-	if err := c.printResult(message, err); err != nil || !o.wait {
+	if err := c.PrintResult(message, err); err != nil || !o.wait {
 		return err
 	}
 
