@@ -46,8 +46,8 @@ func (e *Engine) literalPrefix() string {
 // newWorkerReviewer returns a reviewer that also keeps the job from consuming the keys of another deployment.
 func (e *Engine) newWorkerReviewer() *configguard.Reviewer {
 	reviewer := e.newReviewer(e.sink)
-	if e.sink.tables != nil {
-		reviewer.RespectOwners(e.literalPrefix(), e.jobUnder, e.sink.tables)
+	if db := e.sink.tables; db != nil {
+		reviewer.RespectOwners(e.literalPrefix(), e.jobUnder, db.Tables, db.DB)
 	}
 	return reviewer
 }

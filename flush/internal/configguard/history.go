@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -15,17 +16,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A FirstUseStore is the job's database. sink.SQL implements it.
-type FirstUseStore interface {
-	ReadFirstUses(ctx context.Context) (map[string]dialect.FirstUse, error)
-	WriteFirstUse(ctx context.Context, id string, use dialect.FirstUse) error
-}
-
 // A history maintains the active worker's firstUses. They are stored in the control hash, where other jobs read them.
 // The database has a summary for each key pattern, which outlasts an emptied Redis and a new prefix or job name.
 type history struct {
-	job   *job.Job
-	store FirstUseStore
+	job    *job.Job
+	tables *dialect.DB
+	pool   *sql.DB
 
 	uses    firstUses
 	current map[*route.Route]int        // the index in uses of each mapping that consumes; nil until load has succeeded
@@ -115,7 +111,7 @@ func hasMatched(c ledger.Control, r *route.Route) bool {
 func (h *history) load(ctx context.Context, c ledger.Control, reg *registry) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	if h.rows, err = h.store.ReadFirstUses(ctx); err != nil {
+	if h.rows, err = h.tables.ReadFirstUses(ctx, h.pool); err != nil {
 		return err
 	}
 
@@ -232,7 +228,7 @@ func (h *history) writeSummaries(ctx context.Context, c ledger.Control) error {
 		if row == h.rows[id] {
 			continue
 		}
-		if err := h.store.WriteFirstUse(ctx, id, row); err != nil {
+		if err := h.tables.WriteFirstUse(ctx, h.pool, id, row); err != nil {
 			return err
 		}
 		h.rows[id] = row

@@ -1,6 +1,8 @@
 package configguard
 
 import (
+	"slices"
+
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -59,12 +61,7 @@ func (l legacyJob) wasTaken(r *route.Route) bool {
 }
 
 func (l legacyJob) isStillTaken(pattern string) bool {
-	for _, r := range l.routes {
-		if r.Take && r.Mapper.Keys.Text == pattern {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.routes, func(r *route.Route) bool { return r.Take && r.Mapper.Keys.Text == pattern })
 }
 
 // wasCopied reports whether r used to be a mapping without take: it existed, and none of the formerly consumed
@@ -87,12 +84,7 @@ func (l legacyJob) wasCopied(r *route.Route) bool {
 }
 
 func (l legacyJob) overlapsAnyMapping(pattern *rows.Pattern) bool {
-	for _, r := range l.routes {
-		if patternsOverlap(r.Mapper.Keys, pattern) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.routes, func(r *route.Route) bool { return patternsOverlap(r.Mapper.Keys, pattern) })
 }
 
 // hasStoppedOwningRows reports whether r had its table to itself, and now shares the rows with another mapping.

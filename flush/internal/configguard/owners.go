@@ -2,12 +2,14 @@ package configguard
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -52,11 +54,11 @@ type rival struct {
 
 // RespectOwners makes reviews pause the mappings whose keys belong to another database. prefix is the job's literal
 // key prefix. Only the active worker may call it, because reviews then write to the database.
-func (rv *Reviewer) RespectOwners(prefix string, open OpenJob, store FirstUseStore) {
+func (rv *Reviewer) RespectOwners(prefix string, open OpenJob, tables *dialect.DB, pool *sql.DB) {
 	if !slices.ContainsFunc(rv.job.Routes, Consumes) {
 		return
 	}
-	rv.history = &history{job: rv.job, store: store}
+	rv.history = &history{job: rv.job, tables: tables, pool: pool}
 	rv.search = &ownerSearch{job: rv.job, prefix: prefix, open: open, began: time.Now(), isDenied: make(map[string]bool)}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -232,12 +233,7 @@ func (reg *registry) findPaused(active []Meaning) (paused []Meaning) {
 
 // isStillMapped reports whether the job's config has a mapping for the Redis keys of m.
 func (reg *registry) isStillMapped(m *Meaning) bool {
-	for _, r := range reg.job.Routes {
-		if m.sharesKeysWith(Of(r)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(reg.job.Routes, func(r *route.Route) bool { return m.sharesKeysWith(Of(r)) })
 }
 
 // takeOverFrom unregisters the meanings of another job that this job's active meanings supersede. Unless that job has

@@ -1,6 +1,10 @@
 package rows
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
 
 // removeJavaTypes converts the output of Fastjson, a Java serializer, to standard JSON. Fastjson marks the types of
 // numbers and sets, so {"ids":Set[5L]} becomes {"ids":[5]}. Valid JSON is returned unchanged, without being copied.
@@ -28,7 +32,7 @@ func findJavaType(text string, from int) (javaTypeMarker, bool) {
 	for i := from; i < len(text); i++ {
 		if text[i] == '"' {
 			// Jump to the closing quote, because the contents of a string are data.
-			i += endOfString(text[i:]) - 1
+			i = value.ClosingQuote(text, i)
 			continue
 		}
 

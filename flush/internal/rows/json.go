@@ -60,7 +60,7 @@ func (r *memberReader) next() bool {
 
 // cutMemberName decodes the `"name":` at the start of s. rest begins with the member's value.
 func cutMemberName(s string) (name, rest string) {
-	end := endOfString(s)
+	end := value.ClosingQuote(s, 0) + 1
 	name = value.UnquoteJSON(s[:end])
 	fromColon := skipSpace(s[end:])
 	return name, skipSpace(fromColon[1:])
@@ -79,19 +79,6 @@ func skipSpace(s string) string {
 	return s
 }
 
-// endOfString returns the length of the JSON string that s begins with.
-func endOfString(s string) int {
-	for i := 1; i < len(s); i++ {
-		switch s[i] {
-		case '\\':
-			i++ // skip the escaped character, which may be a quote
-		case '"':
-			return i + 1
-		}
-	}
-	return len(s)
-}
-
 // endOfValue returns the length of the value that s begins with.
 func endOfValue(s string) int {
 	depth := 0
@@ -99,7 +86,7 @@ func endOfValue(s string) int {
 		switch s[i] {
 		case '"':
 			// Jump to the closing quote, because a string may contain brackets and commas.
-			i += endOfString(s[i:]) - 1
+			i = value.ClosingQuote(s, i)
 		case '{', '[':
 			depth++
 		case '}', ']':

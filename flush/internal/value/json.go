@@ -37,7 +37,7 @@ func tooDeep(s string) bool {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
 		case '"':
-			i = closingQuote(s, i)
+			i = ClosingQuote(s, i)
 		case '[', '{':
 			depth++
 			if depth > maxNesting {
@@ -50,9 +50,9 @@ func tooDeep(s string) bool {
 	return false
 }
 
-// closingQuote returns the index of the quote that closes the JSON string at s[opening]. An unterminated
+// ClosingQuote returns the index of the quote that closes the JSON string at s[opening]. An unterminated
 // string runs to len(s).
-func closingQuote(s string, opening int) int {
+func ClosingQuote(s string, opening int) int {
 	for i := opening + 1; i < len(s); i++ {
 		switch s[i] {
 		case '\\':

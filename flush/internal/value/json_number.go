@@ -26,7 +26,7 @@ func firstInexactNumber(document string) (string, bool) {
 	for i := 0; i < len(document); {
 		switch c := document[i]; {
 		case c == '"':
-			i = closingQuote(document, i) + 1
+			i = ClosingQuote(document, i) + 1
 		case c == '-' || isDigit(c):
 			literal := leadingNumber(document[i:])
 			if isInexactNumber(literal) {
