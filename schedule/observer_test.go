@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // yearly is a custom When, whose ticks an observer can't compute.
@@ -20,6 +21,7 @@ func (yearly) String() string                 { return "once a year" }
 
 // An observer knows only the names of the jobs.
 func TestObserverSeesSameStatusAsScheduler(t *testing.T) {
+	testcost.Long(t, "the comparison of an observer with a scheduler")
 	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		const interval = 10 * time.Second
 		var isFixed atomic.Bool

@@ -129,6 +129,7 @@ func TestKeysBelongToFirstConsumerUntilItIsForgotten(t *testing.T) {
 }
 
 func TestOwnerKeepsItsKeys(t *testing.T) {
+	testcost.Long(t, "the restarts of an owner")
 	t.Parallel()
 	for name, change := range map[string]func(production, staging site){
 		"restart": func(site, site) {},
@@ -160,6 +161,7 @@ func TestOwnerKeepsItsKeys(t *testing.T) {
 }
 
 func TestEveryDatabaseRemembersItsKeys(t *testing.T) {
+	testcost.Long(t, "ownership on every database")
 	t.Parallel()
 	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		production := site{env.CreatePosts()}
@@ -175,6 +177,7 @@ func TestEveryDatabaseRemembersItsKeys(t *testing.T) {
 }
 
 func TestOlderDeploymentGainsNoKeys(t *testing.T) {
+	testcost.Long(t, "the edits of two deployments")
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		before flush.Mapping
@@ -270,6 +273,7 @@ func TestDirtySetHasAnOwner(t *testing.T) {
 }
 
 func TestOwnershipAlongsidePreviousRelease(t *testing.T) {
+	testcost.Long(t, "the upgrades")
 	t.Parallel()
 	t.Run("a new deployment yields to it", func(t *testing.T) {
 		production := newProduction(t)

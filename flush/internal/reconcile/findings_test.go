@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // assertNoFindings checks that Verify found no differing key, orphaned row or unreadable value.
@@ -24,6 +25,7 @@ func assertNoFindings(t *testing.T, got flush.Verified, when string) {
 
 // A writer runs alongside each request of Verify, while a worker flushes.
 func TestVerifyIgnoresConcurrentWrites(t *testing.T) {
+	testcost.Long(t, "verify during writes")
 	t.Parallel()
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.StartWorker("a", env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) {

@@ -52,6 +52,7 @@ func TestJobStaysHaltedUntilEverythingIsLoaded(t *testing.T) {
 
 // The connection is cut before each request of a load in turn. Loading the list takes three requests.
 func TestLoadCanBeRepeated(t *testing.T) {
+	testcost.Long(t, "the repeated loads")
 	t.Parallel()
 	queue := mappingFor("queue")
 	env, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.Players(), queue)

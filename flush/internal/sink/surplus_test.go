@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -93,6 +94,7 @@ func removeFromBoard(env *flushtest.Env, members ...string) {
 
 // A search of all rows would delete the stray one. That may happen at first, because any failed pass causes one.
 func TestRemovalWithRecheckReadsOnlyItsOwnRow(t *testing.T) {
+	testcost.Long(t, "removals from a large key")
 	t.Parallel()
 	const countStray = "SELECT count(*) FROM board WHERE name = 'stray'"
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
@@ -113,6 +115,7 @@ func TestRemovalWithRecheckReadsOnlyItsOwnRow(t *testing.T) {
 }
 
 func TestRemovalWithRecheckSparesTheRowOfAnotherSpelling(t *testing.T) {
+	testcost.Long(t, "removals from a large key")
 	t.Parallel()
 	m := recheckedBoards()
 	m.Create = false

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // jsonQueue consumes lists of JSON objects, and inserts a row for each.
@@ -109,6 +110,7 @@ func TestChildInCycleWaitsForParentThatIsBlockedByLock(t *testing.T) {
 // Three mappings share a hash, so none can consume it while the table of one is presumed locked. The update of post 7
 // has already been consumed, but the field that inserts the post is stuck in Redis.
 func TestUpdateIsNotDroppedWhileInserterOfItsRowIsStalled(t *testing.T) {
+	testcost.Long(t, "the waits for a stalled insert")
 	t.Parallel()
 	fields := func(column, table string) flush.Mapping {
 		return flush.Mapping{

@@ -246,6 +246,7 @@ func TestKeyedUpdateWithoutInserterIsNotLookedUp(t *testing.T) {
 
 // Each case has 300 entries for rows that exist, under two spellings, and one for a missing row.
 func TestNoRowParkParksOnlyUpdatesWithoutARow(t *testing.T) {
+	testcost.Long(t, "the waits for a missing row")
 	t.Parallel()
 	tests := []struct{ name, unique, where string }{
 		{name: "one column", unique: "state", where: "state = :state AND :id > 0"},

@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 const (
@@ -271,6 +272,7 @@ func TestLoadKeepsHaltIfEntriesMayBeCountedTwice(t *testing.T) {
 }
 
 func TestResumeAcceptsBothFlagsAfterSnapshotRestore(t *testing.T) {
+	testcost.Long(t, "the restores from a snapshot")
 	t.Parallel()
 	const mirror = `  - {keys: "player:{id}", scan: {every: 1h}, table: player, create: true,
      key: {id: int64}, columns: {points: int64}}`

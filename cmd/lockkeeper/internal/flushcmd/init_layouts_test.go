@@ -71,6 +71,7 @@ func (l layout) run(t *testing.T, database storetest.Database) {
 }
 
 func TestInitNeedsOneRun(t *testing.T) {
+	testcost.Long(t, "init on every layout")
 	t.Parallel()
 	for _, l := range layouts {
 		t.Run(l.name, func(t *testing.T) {

@@ -94,6 +94,7 @@ func TestReadmeJobMovesFromWrongDirectoryToSQLiteToPostgreSQL(t *testing.T) {
 }
 
 func TestCommandsSayThatAWorkerWillRefuseTheDatabase(t *testing.T) {
+	testcost.Long(t, "the commands on a wrong database")
 	t.Parallel()
 	const createTables = "CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); CREATE TABLE event (n integer)"
 	for name, tt := range map[string]struct {
