@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -61,6 +62,21 @@ func (r registration) encode() string {
 func decodeRegistration(text string) (r registration, ok bool) {
 	err := json.Unmarshal([]byte(text), &r)
 	return r, err == nil
+}
+
+// MirroredFields returns the hash fields that registered jobs upsert into a table from all keys of a pattern, without
+// consuming them. It returns none if it can't read the registry.
+func MirroredFields(ctx context.Context, l *ledger.Ledger, keys *rows.Pattern, table string) (fields []string) {
+	texts, _ := l.ReadRegistry(ctx)
+	for _, text := range texts {
+		registered, _ := decodeRegistration(text) // an unreadable registration counts as none
+		for _, m := range registered.Meanings {
+			if m.Table == table && !m.IsTaken && !m.OnlyUpdates && m.parseKeys().Covers(keys) {
+				fields = append(fields, m.Fields...)
+			}
+		}
+	}
+	return fields
 }
 
 // own returns this job's registration as it was last read.

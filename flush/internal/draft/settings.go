@@ -186,8 +186,11 @@ func (m *mapping) printTable(f *form) {
 	}
 }
 
-// mayHaveApplicationRows reports whether the table may have rows that no flush has written.
-func (m *mapping) mayHaveApplicationRows() bool { return m.hasRows && !m.table.isVersioned }
+// mayHaveApplicationRows reports whether the table has rows whose values may not come from these Redis keys.
+func (m *mapping) mayHaveApplicationRows() bool {
+	isMirrored := func(p *piece) bool { return p.isPart() || slices.Contains(m.MirroredFields, p.field) }
+	return m.hasRows && !lists.Every(m.pieces, isMirrored)
+}
 
 // hasValues reports whether an entry has anything to write besides its key.
 func (m *mapping) hasValues() bool { return len(m.withRole(namedField, wholeValue, tally)) > 0 }

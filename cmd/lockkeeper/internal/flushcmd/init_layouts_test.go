@@ -92,14 +92,38 @@ func TestInitNeedsOneRunOnDatabaseServers(t *testing.T) {
 	}
 }
 
-func TestInitAsksNothingAboutAMirrorsOwnTable(t *testing.T) {
+// A queue's table has lockkeeper_version too, so only a job's own mapping shows that the Redis keys are no cache.
+func TestInitAsksAboutACacheUnlessAJobMirrorsIt(t *testing.T) {
 	t.Parallel()
-	layout{
-		tables: "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, lockkeeper_version bigint NOT NULL DEFAULT 0); " +
-			"INSERT INTO page VALUES (1, 4, 1)",
-		keys: "HSET page:1 hits 5; HSET page:2 hits 6", args: "page:* --table page --as copy",
-		query: "SELECT id, hits FROM page ORDER BY id", wantRows: "1 5, 2 6",
-	}.run(t, newSQLite(t))
+	const (
+		pages = "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, title text, lockkeeper_version bigint NOT NULL DEFAULT 0); " +
+			"INSERT INTO page VALUES (1, 4, 'edited in SQL', 1)"
+		hashes   = `keys: "page:{id}", follow: true`
+		question = "Does this data change only in Redis?"
+	)
+	for _, tt := range []struct {
+		name, keys, mapping string
+		asks                bool
+	}{
+		{name: "mirror", keys: "HSET page:1 hits 5", mapping: hashes},
+		{name: "field that the mirror lacks", keys: "HSET page:1 hits 5 title stale", mapping: hashes, asks: true},
+		{name: "mirror that only updates", keys: "HSET page:1 hits 5", mapping: hashes + ", write: update", asks: true},
+		{name: "mirror of other keys", keys: "HSET page:1 hits 5", mapping: `keys: "draft:{id}", follow: true`, asks: true},
+		{name: "queue", keys: "HSET page:1 hits 5", asks: true,
+			mapping: "keys: new-pages, source: list, each: {value: json, oldest: left}, take: true"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			fixture := application{tables: pages, keys: tt.keys}.install(t, newSQLite(t))
+			flushFile(t, fixture.env, "job: pages\nmappings:\n  - {"+tt.mapping+", table: page, key: {id: int64}, columns: {hits: int64}}\n")
+
+			result := fixture.runInit("--keys", "page:*", "--table", "page", "--as", "copy")
+
+			assert.Equal(t, strings.Contains(result.Stdout, question), tt.asks, result.Stdout)
+			assert.Equal(t, strings.Contains(result.Stdout, "write: FILL_IN"), tt.asks, result.Stdout)
+			assert.Equal(t, result.Code == cli.ExitOK, !tt.asks, result.Stderr)
+		})
+	}
 }
 
 // The form of a queue inserts rows, but says how to update them instead. Those edits must be all that it takes.
