@@ -192,7 +192,7 @@ func TestSchedulerMayRunEveryCommandOfItsScripts(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEqual(t, len(files), 0)
 
-	call := regexp.MustCompile(`redis\.call\('(\w+)'`)
+	call := regexp.MustCompile(`redis\.p?call\('(\w+)'`)
 	for _, file := range files {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
