@@ -1,6 +1,8 @@
 package flush
 
 import (
+	"slices"
+
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
@@ -74,12 +76,7 @@ func (m *Mapping) checkOwnerColumns(errs *problems) {
 }
 
 func anyColumnReads(columns []Column, field string) bool {
-	for _, c := range columns {
-		if c.Constant == nil && c.field() == field {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(columns, func(c Column) bool { return c.Constant == nil && c.field() == field })
 }
 
 // checkExactKey checks the primary key of a mapping whose Key consists of exactly its placeholders. For the set

@@ -267,12 +267,7 @@ func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.St
 }
 
 func hasTokenNamed(stmt *usersql.Statement, name string) bool {
-	for _, token := range stmt.Tokens {
-		if strings.EqualFold(token.Name(), name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(stmt.Tokens, func(t usersql.Token) bool { return strings.EqualFold(t.Name(), name) })
 }
 
 // A block is a single request that runs the user's statements for many rows, which saves round trips:

@@ -1,6 +1,7 @@
 package take
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -107,12 +108,7 @@ func (c *Consumer) markPaused(mapping string) {
 
 // isPaused reports whether r, or another mapping of the same Redis keys, is paused.
 func (c *Consumer) isPaused(r *route.Route) bool {
-	for _, member := range r.Family {
-		if c.paused[member.Name] {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Family, func(member *route.Route) bool { return c.paused[member.Name] })
 }
 
 // isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait:
