@@ -64,15 +64,15 @@ func decodeRegistration(text string) (r registration, ok bool) {
 	return r, err == nil
 }
 
-// MirroredFields returns the hash fields that registered jobs upsert into a table from all keys of a pattern, without
-// consuming them. It returns none if it can't read the registry.
+// MirroredFields returns the fields of a key pattern with which registered jobs always overwrite a table's columns.
+// A mapping that keeps stored values, as with merge: first, doesn't count. After an error, fields may be missing.
 func MirroredFields(ctx context.Context, l *ledger.Ledger, keys *rows.Pattern, table string) (fields []string) {
 	texts, _ := l.ReadRegistry(ctx)
 	for _, text := range texts {
 		registered, _ := decodeRegistration(text) // an unreadable registration counts as none
 		for _, m := range registered.Meanings {
-			if m.Table == table && !m.IsTaken && !m.OnlyUpdates && m.parseKeys().Covers(keys) {
-				fields = append(fields, m.Fields...)
+			if m.Table == table && m.OwnsRows && m.parseKeys().Covers(keys) {
+				fields = append(fields, m.Erasing...)
 			}
 		}
 	}

@@ -92,7 +92,7 @@ func TestInitNeedsOneRunOnDatabaseServers(t *testing.T) {
 	}
 }
 
-// A queue's table has lockkeeper_version too, so only a job's own mapping shows that the Redis keys are no cache.
+// A queue's table has lockkeeper_version too, so only a job's own mapping shows that the Redis keys aren't a cache.
 func TestInitAsksAboutACacheUnlessAJobMirrorsIt(t *testing.T) {
 	t.Parallel()
 	const (
@@ -103,19 +103,26 @@ func TestInitAsksAboutACacheUnlessAJobMirrorsIt(t *testing.T) {
 	)
 	for _, tt := range []struct {
 		name, keys, mapping string
+		merge               string
 		asks                bool
 	}{
 		{name: "mirror", keys: "HSET page:1 hits 5", mapping: hashes},
 		{name: "field that the mirror lacks", keys: "HSET page:1 hits 5 title stale", mapping: hashes, asks: true},
 		{name: "mirror that only updates", keys: "HSET page:1 hits 5", mapping: hashes + ", write: update", asks: true},
+		{name: "mirror that only inserts", keys: "HSET page:1 hits 5", mapping: hashes + ", write: insert", asks: true},
+		{name: "mirror that keeps the stored value", keys: "HSET page:1 hits 5", mapping: hashes, merge: ", merge: first", asks: true},
 		{name: "mirror of other keys", keys: "HSET page:1 hits 5", mapping: `keys: "draft:{id}", follow: true`, asks: true},
+		{name: "consumer of the same hashes", keys: "HSET page:1 hits 5", asks: true,
+			mapping: `keys: "page:{id}", take: true`, merge: ", merge: add"},
 		{name: "queue", keys: "HSET page:1 hits 5", asks: true,
 			mapping: "keys: new-pages, source: list, each: {value: json, oldest: left}, take: true"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			fixture := application{tables: pages, keys: tt.keys}.install(t, newSQLite(t))
-			flushFile(t, fixture.env, "job: pages\nmappings:\n  - {"+tt.mapping+", table: page, key: {id: int64}, columns: {hits: int64}}\n")
+			target := "table: page, key: {id: int64}, columns: {hits: {type: int64" + tt.merge + "}}"
+			flushFile(t, fixture.env, "job: pages\nmappings:\n  - {"+tt.mapping+", "+target+"}\n")
+			fixture.redis.Do(t, strings.Fields(tt.keys)...) // in case the job has consumed the hash
 
 			result := fixture.runInit("--keys", "page:*", "--table", "page", "--as", "copy")
 
