@@ -5,7 +5,6 @@ import (
 	"database/sql"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush/internal/configguard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/draft"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
@@ -75,13 +74,6 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 	if err != nil {
 		return "", "", err
 	}
-
-	// All jobs under a prefix share their registry, so any name will do.
-	observer, err := NewObserver(conn, lockkeeper.DefaultPrefix, "init")
-	if err != nil {
-		return "", "", err
-	}
-	request.MirroredFields = configguard.MirroredFields(ctx, observer.job.Ledger, request.KeyPattern(), request.TableName)
 	mappings, err = draft.Propose(ctx, request, sampled, db)
 	return request.TableName, mappings, err
 }

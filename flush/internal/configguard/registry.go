@@ -11,7 +11,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -62,21 +61,6 @@ func (r registration) encode() string {
 func decodeRegistration(text string) (r registration, ok bool) {
 	err := json.Unmarshal([]byte(text), &r)
 	return r, err == nil
-}
-
-// MirroredFields returns the fields of a key pattern with which registered jobs always overwrite a table's columns.
-// A mapping that keeps stored values, as with merge: first, doesn't count. After an error, fields may be missing.
-func MirroredFields(ctx context.Context, l *ledger.Ledger, keys *rows.Pattern, table string) (fields []string) {
-	texts, _ := l.ReadRegistry(ctx)
-	for _, text := range texts {
-		registered, _ := decodeRegistration(text) // an unreadable registration counts as none
-		for _, m := range registered.Meanings {
-			if m.Table == table && m.OwnsRows && m.parseKeys().Covers(keys) {
-				fields = append(fields, m.Erasing...)
-			}
-		}
-	}
-	return fields
 }
 
 // own returns this job's registration as it was last read.

@@ -180,16 +180,10 @@ func (m *mapping) printTable(f *form) {
 	}
 
 	isConfirmedByFlag := m.Column != "" && !m.expires()
-	if m.As == Copy && m.mayHaveApplicationRows() && m.hasValues() && !isConfirmedByFlag {
+	if m.As == Copy && m.isInUse && m.hasValues() && !isConfirmedByFlag {
 		f.confirm("Does this data change only in Redis? If the Redis keys are a cache of the table, don't flush them: " +
 			"stale values would OVERWRITE edits made in SQL.")
 	}
-}
-
-// mayHaveApplicationRows reports whether the table has rows whose values may not come from these Redis keys.
-func (m *mapping) mayHaveApplicationRows() bool {
-	isMirrored := func(p *piece) bool { return p.isPart() || slices.Contains(m.MirroredFields, p.field) }
-	return m.hasRows && !lists.Every(m.pieces, isMirrored)
 }
 
 // hasValues reports whether an entry has anything to write besides its key.
@@ -200,7 +194,7 @@ func (m *mapping) write() string {
 	switch {
 	case m.key.width() == 0 && m.As == Queue:
 		return insert
-	case m.table.isNew, !m.hasValues(), m.As.copies() && !m.mayHaveApplicationRows():
+	case m.table.isNew, !m.hasValues(), m.As.copies() && !m.isInUse:
 		return upsert
 	case m.belongsToExistingRow():
 		return update

@@ -18,11 +18,14 @@ type table struct {
 	columns []tableColumn // those that a mapping can use
 	primary []string      // the columns of the primary key
 	indexes [][]string    // the columns of each unique index, beginning with the primary key
+
+	isVersioned bool // it has dialect.VersionColumn, so it was made for a flush job
 }
 
 func newTable(name string, outline *dialect.Outline) *table {
 	t := &table{name: name, primary: outline.Primary}
 	for _, c := range outline.Columns {
+		t.isVersioned = t.isVersioned || c.Name == dialect.VersionColumn
 		isPrimary := slices.Contains(t.primary, c.Name)
 		if c.Name == dialect.VersionColumn || dialect.CheckName("column", c.Name) != nil || (c.IsComputed && !isPrimary) {
 			continue

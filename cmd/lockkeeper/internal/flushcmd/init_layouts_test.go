@@ -92,41 +92,43 @@ func TestInitNeedsOneRunOnDatabaseServers(t *testing.T) {
 	}
 }
 
-// A queue's table has lockkeeper_version too, so only a job's own mapping shows that the Redis keys aren't a cache.
-func TestInitAsksAboutACacheUnlessAJobMirrorsIt(t *testing.T) {
+// A job that already copies the Redis keys doesn't show that they may overwrite the rows. It may write to another
+// database, or only some keys. Neither does lockkeeper_version, which a queue's table has too.
+func TestInitAsksAboutACacheIfTheTableIsInUse(t *testing.T) {
 	t.Parallel()
 	const (
-		pages = "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, title text, lockkeeper_version bigint NOT NULL DEFAULT 0); " +
-			"INSERT INTO page VALUES (1, 4, 'edited in SQL', 1)"
-		hashes   = `keys: "page:{id}", follow: true`
-		question = "Does this data change only in Redis?"
+		version   = "lockkeeper_version bigint NOT NULL DEFAULT 0"
+		ownTable  = "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, " + version + "); "
+		appTable  = "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint); "
+		withoutPK = "CREATE TABLE page (hits bigint, id bigint, " + version + "); "
+		oneRow    = "INSERT INTO page (id, hits) VALUES (1, 4)"
+		twoRows   = oneRow + ", (2, 4)"
+
+		mirror = `job: pages
+mappings:
+  - {keys: "page:{id}", follow: true, table: page, key: {id: int64}, columns: {hits: int64}}
+`
 	)
 	for _, tt := range []struct {
-		name, keys, mapping string
-		merge               string
-		asks                bool
+		name, tables     string
+		isMirrored, asks bool
 	}{
-		{name: "mirror", keys: "HSET page:1 hits 5", mapping: hashes},
-		{name: "field that the mirror lacks", keys: "HSET page:1 hits 5 title stale", mapping: hashes, asks: true},
-		{name: "mirror that only updates", keys: "HSET page:1 hits 5", mapping: hashes + ", write: update", asks: true},
-		{name: "mirror that only inserts", keys: "HSET page:1 hits 5", mapping: hashes + ", write: insert", asks: true},
-		{name: "mirror that keeps the stored value", keys: "HSET page:1 hits 5", mapping: hashes, merge: ", merge: first", asks: true},
-		{name: "mirror of other keys", keys: "HSET page:1 hits 5", mapping: `keys: "draft:{id}", follow: true`, asks: true},
-		{name: "consumer of the same hashes", keys: "HSET page:1 hits 5", asks: true,
-			mapping: `keys: "page:{id}", take: true`, merge: ", merge: add"},
-		{name: "queue", keys: "HSET page:1 hits 5", asks: true,
-			mapping: "keys: new-pages, source: list, each: {value: json, oldest: left}, take: true"},
+		{name: "one row in a job's table", tables: ownTable + oneRow, isMirrored: true},
+		{name: "two rows in a job's table", tables: ownTable + twoRows, isMirrored: true, asks: true},
+		{name: "two rows without a job", tables: ownTable + twoRows, asks: true},
+		{name: "two rows without a primary key", tables: withoutPK + twoRows, asks: true},
+		{name: "one row in the application's table", tables: appTable + oneRow, isMirrored: true, asks: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			fixture := application{tables: pages, keys: tt.keys}.install(t, newSQLite(t))
-			target := "table: page, key: {id: int64}, columns: {hits: {type: int64" + tt.merge + "}}"
-			flushFile(t, fixture.env, "job: pages\nmappings:\n  - {"+tt.mapping+", "+target+"}\n")
-			fixture.redis.Do(t, strings.Fields(tt.keys)...) // in case the job has consumed the hash
+			fixture := application{tables: tt.tables, keys: "HSET page:1 hits 5"}.install(t, newSQLite(t))
+			if tt.isMirrored {
+				flushFile(t, fixture.env, mirror)
+			}
 
-			result := fixture.runInit("--keys", "page:*", "--table", "page", "--as", "copy")
+			result := fixture.runInit("--keys", "page:{id}", "--table", "page", "--as", "copy")
 
-			assert.Equal(t, strings.Contains(result.Stdout, question), tt.asks, result.Stdout)
+			assert.Equal(t, strings.Contains(result.Stdout, "Does this data change only in Redis?"), tt.asks, result.Stdout)
 			assert.Equal(t, strings.Contains(result.Stdout, "write: FILL_IN"), tt.asks, result.Stdout)
 			assert.Equal(t, result.Code == cli.ExitOK, !tt.asks, result.Stderr)
 		})
