@@ -249,9 +249,13 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 	if len(pieces) > 0 {
 		t = pieces[0].typeFor(c)
 	}
+	// SQLite applications keep times in text columns. If Redis has none, the clock must be among the choices.
+	named := tableColumn{Type: value.Type{Kind: value.KindOfName(snakeCase(c.Name))}}
+	if t == textType && !slices.ContainsFunc(pieces, func(p *piece) bool { return p.fits(named) }) {
+		t = named.Type
+	}
 
 	updatesRows := !m.isKeyColumn(c) && m.write() != insert
-
 	var choices []choice
 	for _, p := range pieces {
 		answer := p.source()

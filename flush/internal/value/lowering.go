@@ -2,7 +2,6 @@ package value
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 )
@@ -22,20 +21,6 @@ type Lowering struct {
 
 	examples []string // the first few lowered rows
 }
-
-// MayBeTotal reports whether a column could hold a running total. Columns named like foreign keys are excluded.
-func MayBeTotal(column string, t Type) bool {
-	return t.Kind.IsNumber() && !isNamedLikeForeignKey(column)
-}
-
-func isNamedLikeForeignKey(column string) bool {
-	return strings.HasSuffix(strings.ToLower(column), "_id") || strings.HasSuffix(column, "Id")
-}
-
-var latestValueName = regexp.MustCompile(`^[lL]ast[_A-Z]|[a-z]At$|(?i:_at|_ts|timestamp)$`)
-
-// IsNamedLikeLatestValue reports whether a column's name, such as last_seen or updated_at, suggests that it isn't a counter.
-func IsNamedLikeLatestValue(column string) bool { return latestValueName.MatchString(column) }
 
 // Compare records how a row's stored number would change if it were replaced by sent, the value from the given Redis
 // key. It ignores rows whose stored number isn't positive, because overwriting it with a count would not lower it.
