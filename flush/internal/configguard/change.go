@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -108,14 +109,14 @@ func describeToggledTake(after *Meaning) explanation {
 // compareMergeRules detects a value that was added to its column and would now replace it, or the reverse.
 // Added and Replaced list where the values of a take mapping come from, such as "field views".
 func compareMergeRules(before, after *Meaning) (reason explanation, isUnsafe bool) {
-	formerDeltas := without(before.Added, after.Added)
+	formerDeltas := lists.Without(before.Added, after.Added)
 	for _, source := range formerDeltas {
 		if slices.Contains(after.Replaced, source) {
 			return reasonAddRemoved.with(source, after.Keys), true
 		}
 	}
 
-	newDeltas := without(after.Added, before.Added)
+	newDeltas := lists.Without(after.Added, before.Added)
 	for _, source := range newDeltas {
 		if slices.Contains(before.Replaced, source) {
 			return reasonAddOnTotals.with(source, after.Keys), true

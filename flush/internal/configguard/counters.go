@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -23,7 +24,7 @@ func (rec *indexedRecord) dropAssumedDeltas(r *route.Route, pause ledger.Pause) 
 	origins := r.Mapper.DescribeOrigins()
 	for i, column := range r.Table.Columns {
 		if r.HasMergeRule(i) && strings.Contains(pause.Reason, fmt.Sprintf(reasonCollapse, column.Name)) {
-			recorded.Added = without(recorded.Added, []string{origins[column.Name]})
+			recorded.Added = lists.Without(recorded.Added, []string{origins[column.Name]})
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -67,7 +68,7 @@ func newEdit(r *route.Route, former []string) edit {
 	stillRead := slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields())
 	return edit{
 		added:            added,
-		removed:          without(former, stillRead),
+		removed:          lists.Without(former, stillRead),
 		hadErasingFields: len(former) > 0,
 	}
 }
@@ -126,11 +127,11 @@ func (m *Meaning) baselineFor(current *Meaning) []string {
 	}
 
 	beforeEdit, afterEdit := m.FormerErasing, m.Erasing
-	if removed := without(beforeEdit, afterEdit); len(removed) > 0 {
+	if removed := lists.Without(beforeEdit, afterEdit); len(removed) > 0 {
 		return beforeEdit
 	}
-	added := without(afterEdit, beforeEdit)
-	addedThenRemoved := without(added, current.Erasing)
+	added := lists.Without(afterEdit, beforeEdit)
+	addedThenRemoved := lists.Without(added, current.Erasing)
 	return append(slices.Clone(beforeEdit), addedThenRemoved...)
 }
 
@@ -143,7 +144,7 @@ func (e edit) undo(erasing []string) []string {
 	for _, f := range e.added {
 		addedNames = append(addedNames, f.Field)
 	}
-	return append(without(erasing, addedNames), e.removed...)
+	return append(lists.Without(erasing, addedNames), e.removed...)
 }
 
 // adviseField returns advice on how to point the column at the right field.

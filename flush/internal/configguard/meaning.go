@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -144,7 +145,7 @@ func (m *Meaning) setHashFields(r *route.Route) {
 	}
 
 	if r.Take {
-		m.AlsoTaken = without(valueFields, m.Fields)
+		m.AlsoTaken = lists.Without(valueFields, m.Fields)
 		m.OpensFields = r.Mapper.HasReadCarrier() // a value has come from JSON in a field such as stats
 	}
 }
@@ -191,9 +192,4 @@ func deleteScopeOf(r *route.Route) string {
 		}
 	}
 	return text
-}
-
-// without returns the elements of a that are not in b.
-func without(a, b []string) []string {
-	return slices.DeleteFunc(slices.Clone(a), func(text string) bool { return slices.Contains(b, text) })
 }

@@ -203,7 +203,7 @@ func (m *mapping) mergeQuestion(kind value.Kind) question {
 func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
 	isInKey := slices.Contains(m.key.pieces, p)
 	columns = lists.SortByRank(columns, func(c tableColumn) []int {
-		return rank(m.table.isIndexed(c) == isInKey, c.Type.Kind == value.Timestamp)
+		return lists.Rank(m.table.isIndexed(c) == isInKey, c.Type.Kind == value.Timestamp)
 	})
 
 	q := question{text: "Which column gets " + p.describe() + "? If none does, delete the line."}

@@ -25,9 +25,24 @@ func SortByRank[T any](items []T, rankOf func(T) []int) []T {
 	return Map(all, func(r ranked) T { return r.item })
 }
 
+// Rank converts conditions, the most important first, for SortByRank.
+func Rank(conditions ...bool) []int {
+	return Map(conditions, func(holds bool) int {
+		if holds {
+			return 1
+		}
+		return 0
+	})
+}
+
 // Filter returns a new list with the items that are kept.
 func Filter[List ~[]T, T any](list List, isKept func(T) bool) List {
 	return slices.DeleteFunc(slices.Clone(list), func(item T) bool { return !isKept(item) })
+}
+
+// Without returns a new list with the texts that aren't in others.
+func Without(texts, others []string) []string {
+	return Filter(texts, func(text string) bool { return !slices.Contains(others, text) })
 }
 
 // Every reports whether a condition holds for all items.
