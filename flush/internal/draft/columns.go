@@ -135,10 +135,17 @@ func (m *mapping) homeless() []*piece {
 	})
 }
 
-// printPiece prints the line that writes a piece to a column. questions are for a blank in the column's name.
+// printPiece prints the line that writes a piece to a column. For an unbound piece, it leaves the column's name blank.
 func (m *mapping) printPiece(f *form, p *piece, c tableColumn, questions ...question) {
 	t := p.typeFor(c)
 	settings := "type: " + scalar(t.String())
+	if types := p.typesFor(c); len(types) > 1 {
+		settings = "type: " + blank
+		questions = append(questions, question{text: "How does the text column store " + p.describe() + "?", choices: types})
+	}
+	if !p.isBound() {
+		c = tableColumn{Name: blank, Type: t}
+	}
 	if p.field != c.Name {
 		settings += ", " + p.source()
 	}
@@ -207,26 +214,25 @@ func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
 	})
 
 	q := question{text: "Which column gets " + p.describe() + "? If none does, delete the line."}
-	unnamed := tableColumn{Name: blank}
+	var first tableColumn
 	if len(columns) > 0 {
-		unnamed.Type = columns[0].Type
+		first = columns[0]
 	} else {
 		q.text += " To split a name, use --each. To convert or look up an ID, see " + sqlGuide
 	}
 	for _, c := range columns {
-		notes := m.describeChoice(p, c, p.typeFor(unnamed))
+		notes := m.describeChoice(p, c)
+		if t := p.typeFor(c); t != p.typeFor(first) {
+			notes = slices.Insert(notes, 0, "with type: "+scalar(t.String()))
+		}
 		q.choices = append(q.choices, choice{scalar(c.Name), strings.Join(notes, "; ")})
 	}
-	m.printPiece(f, p, unnamed, q)
+	m.printPiece(f, p, first, q)
 }
 
-// describeChoice says what else changes if a piece goes to a column, given the type that its line has.
-func (m *mapping) describeChoice(p *piece, c tableColumn, printed value.Type) (notes []string) {
-	t := p.typeFor(c)
-	if t != printed {
-		notes = append(notes, "with type: "+scalar(t.String()))
-	}
-	if p.role == entryPart && m.isEachSplit && len(m.each.Parts) == 1 && t.Kind == value.Text {
+// describeChoice says what else changes if a piece goes to a column.
+func (m *mapping) describeChoice(p *piece, c tableColumn) (notes []string) {
+	if p.role == entryPart && m.isEachSplit && len(m.each.Parts) == 1 && p.typeFor(c) == textType {
 		whole := m.each.Literals[0] + p.values[0] + m.each.Literals[1]
 		notes = append(notes, fmt.Sprintf(`if it stores all of %s, shorten the pattern in each to "{%s}"`, quote(whole), p.field))
 	}
@@ -246,24 +252,10 @@ func (m *mapping) describeChoice(p *piece, c tableColumn, printed value.Type) (n
 func (m *mapping) askForValue(f *form, c tableColumn) {
 	t := cmp.Or(c.Type, textType)
 	pieces := m.piecesFor(c)
-	if len(pieces) > 0 {
+	if mayHoldTime(c) {
+		t.Kind = value.KindOfName(snakeCase(c.Name))
+	} else if len(pieces) > 0 {
 		t = pieces[0].typeFor(c)
-	}
-	// SQLite applications keep times in text columns. If Redis has none, the clock must be among the choices.
-	named := tableColumn{Type: value.Type{Kind: value.KindOfName(snakeCase(c.Name))}}
-	if t == textType && !slices.ContainsFunc(pieces, func(p *piece) bool { return p.fits(named) }) {
-		t = named.Type
-	}
-
-	updatesRows := !m.isKeyColumn(c) && m.write() != insert
-	var choices []choice
-	for _, p := range pieces {
-		answer := p.source()
-		if merge := m.merge(p, c); updatesRows && merge != "" {
-			answer += ", merge: " + merge
-		}
-		notes := slices.Insert(m.describeChoice(p, c, t), 0, p.describe())
-		choices = append(choices, choice{answer, strings.Join(notes, "; ")})
 	}
 
 	q := question{text: "Which value goes to the required column " + quote(c.Name) + "?"}
@@ -273,27 +265,46 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 		q.text += " With write: update, delete the line to leave it unchanged."
 	}
 
-	isTime := t.Kind == value.Timestamp || t.Kind == value.Date
+	// If the type depends on the answer, each choice includes its own.
+	ownType := "type: " + scalar(t.String()) + ", "
+	lineType := ownType
+	if slices.ContainsFunc(pieces, func(p *piece) bool { return p.typeFor(c) != t || len(p.typesFor(c)) > 1 }) {
+		lineType = ""
+	}
+	offer := func(answer, when string) {
+		q.choices = append(q.choices, choice{strings.TrimPrefix(answer, lineType), when})
+	}
+
+	updatesRows := !m.isKeyColumn(c) && m.write() != insert
+	for _, p := range pieces {
+		answer := p.source()
+		if merge := m.merge(p, c); updatesRows && merge != "" {
+			answer += ", merge: " + merge
+		}
+		for _, typ := range p.typesFor(c) {
+			notes := slices.Insert(m.describeChoice(p, c), 0, strings.TrimSpace(p.describe()+" "+typ.when))
+			offer("type: "+typ.answer+", "+answer, strings.Join(notes, "; "))
+		}
+	}
+
 	hasSeveralRows := !m.keyPattern.IsFixed() || !m.isWholeKey()
 	switch {
 	case m.table.isUnique(c) && hasSeveralRows:
 		q.text += " Each row needs its own value. If Redis has none, give the column a default, or see " + sqlGuide
-	case isTime && updatesRows:
-		choices = append(choices,
-			choice{"default: now, merge: first", "the time when the row is inserted"},
-			choice{"default: now", "the time of every update"})
-	case isTime && m.As.takes():
-		choices = append(choices, choice{"default: now", "the time of the flush"})
+	case t.Kind.IsTime() && updatesRows:
+		offer(ownType+"default: now, merge: first", "the time when the row is inserted")
+		offer(ownType+"default: now", "the time of every update")
+	case t.Kind.IsTime() && m.As.takes():
+		offer(ownType+"default: now", "the time of the flush")
 	case updatesRows: // a value that only a new row needs must not replace the stored one
-		choices = append(choices, choice{"constant: " + blank + ", merge: first", "the same value for every new row"})
+		offer(ownType+"constant: "+blank+", merge: first", "the same value for every new row")
 	default:
-		choices = append(choices, choice{"constant: " + blank, "the same value for every row"})
+		offer(ownType+"constant: "+blank, "the same value for every row")
 	}
-	q.choices = choices
 
 	questions := []question{q}
-	if slices.ContainsFunc(choices, func(c choice) bool { return strings.HasSuffix(c.answer, "merge: "+blank) }) {
+	if slices.ContainsFunc(q.choices, func(c choice) bool { return strings.HasSuffix(c.answer, "merge: "+blank) }) {
 		questions = append(questions, m.mergeQuestion(t.Kind))
 	}
-	f.ask(scalar(c.Name)+": {type: "+scalar(t.String())+", "+blank+"}", questions...)
+	f.ask(scalar(c.Name)+": {"+lineType+blank+"}", questions...)
 }

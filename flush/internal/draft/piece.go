@@ -153,6 +153,12 @@ var compactDay = regexp.MustCompile(`^20\d\d(0[1-9]|1[0-2])[0-3]\d$`)
 // of the values in Redis.
 func (p *piece) typeFor(c tableColumn) value.Type {
 	t := c.Type
+	if mayHoldTime(c) && p.mostly(compactDay.MatchString) {
+		t.Kind = value.Date
+	} else if mayHoldTime(c) && p.unitOfTime() != value.RFC3339 {
+		t.Kind = value.Timestamp
+	}
+
 	switch {
 	case t.Kind == 0, // the column accepts any type
 		t.Kind == value.Int64 && p.kind == value.Bool,
@@ -165,6 +171,15 @@ func (p *piece) typeFor(c tableColumn) value.Type {
 		t.Unit = p.unitOfTime()
 	}
 	return t
+}
+
+// typesFor returns the answers for "type". A text column may store a Unix time or a compact day in either of two ways.
+func (p *piece) typesFor(c tableColumn) []choice {
+	t := p.typeFor(c)
+	if c.Type != textType || !t.Kind.IsTime() {
+		return []choice{{answer: scalar(t.String())}}
+	}
+	return []choice{{scalar(t.String()), "converted to ISO 8601, as in 2026-01-02"}, {"text", "stored as in Redis"}}
 }
 
 // unitOfTime returns the unit in which the values are Unix times of this century, or else value.RFC3339.

@@ -19,13 +19,18 @@ var latestValueName = regexp.MustCompile(`^[lL]ast[_A-Z]|[a-z]At$|(?i:_at|_ts|ti
 // IsNamedLikeLatestValue reports whether a column's name, such as last_seen or updated_at, suggests that it isn't a counter.
 func IsNamedLikeLatestValue(column string) bool { return latestValueName.MatchString(column) }
 
+var (
+	timeName = regexp.MustCompile(`(^|_)(at|time|timestamp|datetime|ts|seen|created|updated|modified|added|joined)$` +
+		`|^last_(\w+ed|login|visit|active)$`)
+	dayName = regexp.MustCompile(`(^|_)(day|date|on)$`)
+)
+
 // KindOfName returns Timestamp for a column such as created_at, Date for one such as due_date, and otherwise Text.
 func KindOfName(snakeCase string) Kind {
-	lastWord := snakeCase[strings.LastIndex(snakeCase, "_")+1:]
-	switch lastWord {
-	case "at", "time", "timestamp", "datetime", "ts", "created", "updated", "modified", "seen":
+	switch {
+	case timeName.MatchString(snakeCase):
 		return Timestamp
-	case "day", "date", "on":
+	case dayName.MatchString(snakeCase):
 		return Date
 	}
 	return Text

@@ -227,3 +227,6 @@ func errInvalid(t Type) error {
 
 // IsNumber reports whether values of this kind can be added.
 func (k Kind) IsNumber() bool { return k == Int64 || k == Uint64 || k == Float64 || k == Decimal }
+
+// IsTime reports whether the kind is Timestamp or Date.
+func (k Kind) IsTime() bool { return k == Timestamp || k == Date }

@@ -170,6 +170,7 @@ const (
 	likes = "CREATE TABLE likes (id SERIAL, post_id integer NOT NULL, user_id integer NOT NULL, " +
 		"created_at timestamp NOT NULL, UNIQUE (post_id, user_id))"
 	orderEvents = "CREATE TABLE order_events (id SERIAL, kind varchar(9))"
+	textDays    = "CREATE TABLE daily (post_id integer, day varchar(10), views integer, PRIMARY KEY (post_id, day))"
 )
 
 var layouts = []layout{
@@ -257,11 +258,34 @@ var layouts = []layout{
 		keys: "SADD bookmarks:1 100 101", args: "bookmarks:{user_id} --each {post_id} --table bookmarks --as copy",
 		answers: []string{"keep", "default: now, merge: first"},
 		query:   "SELECT post_id FROM bookmarks WHERE created_at LIKE '2%-%:%'", wantRows: "101"},
-	{name: "a day in a text column",
-		tables: "CREATE TABLE daily (post_id integer, day varchar(10), views integer, PRIMARY KEY (post_id, day))",
-		keys:   "SET views:7 3", args: "views:{post_id} --table daily --column views --as increments",
+	{name: "a day in a text column", tables: textDays,
+		keys: "SET views:7 3", args: "views:{post_id} --table daily --column views --as increments",
 		answers: []string{"upsert", "default: now"},
 		query:   "SELECT post_id, views FROM daily WHERE day LIKE '2___-__-__'", wantRows: "7 3"},
+	{name: "a compact day for ISO text", tables: textDays + "; INSERT INTO daily VALUES (7, '2026-01-02', 100)",
+		keys: "SET views:7:20260102 3", args: "views:{post_id}:{day} --table daily --column views --as increments",
+		answers: []string{"upsert", `"date(yyyymmdd)"`}, query: "SELECT * FROM daily", wantRows: "7 2026-01-02 103"},
+	{name: "a compact day for compact text", tables: textDays + "; INSERT INTO daily VALUES (7, '20260102', 100)",
+		keys: "SET views:7:20260102 3", args: "views:*:* --table daily --column views --as increments",
+		answers: []string{"upsert", "field: part1", "type: text, field: part2"},
+		query:   "SELECT * FROM daily", wantRows: "7 20260102 103"},
+	{name: "copied totals of a compact day", tables: textDays + "; INSERT INTO daily VALUES (7, '2026-01-02', 1)",
+		keys: "SET views:7:20260102 3", args: "views:{post_id}:{day} --table daily --column views --as totals",
+		answers: []string{"upsert", `"date(yyyymmdd)"`}, query: "SELECT * FROM daily", wantRows: "7 2026-01-02 3"},
+	{name: "a Unix time for ISO text",
+		tables: "CREATE TABLE users (id SERIAL, seen_at varchar(40)); INSERT INTO users VALUES (1, NULL)",
+		keys:   "HSET user:1 seen_at 1767225600", args: "user:{id} --table users --as copy",
+		answers: []string{deleteLine, "update", `"timestamp(s)"`},
+		query:   "SELECT id FROM users WHERE seen_at LIKE '2026-01-01%'", wantRows: "1"},
+	{name: "the time of an event, and of its flush, as text",
+		tables: "CREATE TABLE events (action text, sent_at varchar(40) NOT NULL, created_at varchar(40) NOT NULL)",
+		keys:   `RPUSH events {"action":"a","ts":1767225600}`, args: "events --table events --as queue",
+		answers: []string{"left", `type: "timestamp(s)", field: ts`, "type: timestamp, default: now"},
+		query:   "SELECT action FROM events WHERE sent_at LIKE '2026-01-01%' AND created_at LIKE '2%-%:%'", wantRows: "a"},
+	{name: "a weekday", tables: textDays + "; INSERT INTO daily VALUES (7, 'mon', 100)",
+		keys: "SET views:7:mon 3", args: "views:*:* --table daily --column views --as increments",
+		answers: []string{"upsert", "field: part1", "type: text, field: part2"},
+		query:   "SELECT * FROM daily", wantRows: "7 mon 103"},
 	{name: "a queue of pairs", tables: likes, keys: "SADD pending 1::42 2::41", args: "pending --table likes --as queue",
 		answers: []string{"true", "field: part2", "field: part1", "default: now, merge: first"},
 		query:   "SELECT user_id, post_id FROM likes ORDER BY 1", wantRows: "1 42, 2 41"},
