@@ -16,14 +16,6 @@ const (
 	MaxParts      = 8   // the maximum number of IDs in one name
 )
 
-// GlobOf converts a form to the syntax of --keys.
-func GlobOf(form string) string {
-	if !strings.Contains(form, Wildcard) { // escape braces, so that they aren't read as a placeholder
-		return strings.NewReplacer("{", "{{", "}", "}}").Replace(form)
-	}
-	return strings.ReplaceAll(form, Wildcard, "*")
-}
-
 // FormOfKey returns a key with a wildcard for each number, date, UUID and hash in it. The version in Django's
 // :1: stays.
 func FormOfKey(key string) string {
