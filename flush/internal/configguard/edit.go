@@ -56,12 +56,7 @@ func (rv *Reviewer) findEditOfUnrecordedTake(c ledger.Control, r *route.Route, c
 
 // newEdit compares a mapping with its former erasing fields.
 func newEdit(r *route.Route, former []string) edit {
-	var added []rows.Fallback
-	for _, f := range r.Mapper.Fallbacks() {
-		if !slices.Contains(former, f.Field) {
-			added = append(added, f)
-		}
-	}
+	added := lists.Filter(r.Mapper.Fallbacks(), func(f rows.Fallback) bool { return !slices.Contains(former, f.Field) })
 
 	// ReadFields lists what the columns look for, such as "data.sku". Fields also has the fields that contain those
 	// values, such as "data".
@@ -140,10 +135,7 @@ func (e edit) removesFields() bool { return len(e.removed) > 0 }
 
 // undo returns the erasing fields as they would be without the edit.
 func (e edit) undo(erasing []string) []string {
-	var addedNames []string
-	for _, f := range e.added {
-		addedNames = append(addedNames, f.Field)
-	}
+	addedNames := lists.Map(e.added, func(f rows.Fallback) string { return f.Field })
 	return append(lists.Without(erasing, addedNames), e.removed...)
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -25,12 +26,7 @@ type Sample struct {
 // checkStoredRows objects if a field that the edit adds seems to be misnamed, so that its fallback, such as NULL, would
 // overwrite the values in existing rows.
 func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit) objection {
-	var overwriting []rows.Fallback
-	for _, f := range e.added {
-		if !keepsColumnIfMissing(r, f) {
-			overwriting = append(overwriting, f)
-		}
-	}
+	overwriting := lists.Filter(e.added, func(f rows.Fallback) bool { return !keepsColumnIfMissing(r, f) })
 	if len(overwriting) == 0 {
 		return objection{}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
@@ -72,18 +73,8 @@ func (l *Layout) findValueCandidates(columns []Column, keyWidth int) (withoutDef
 // partsWithoutColumn returns the parts that no column reads, from the patterns for the Redis key and for the name of
 // a hash field or member.
 func (l *Layout) partsWithoutColumn(columns []Column) []string {
-	var named []string
-	for _, c := range columns {
-		named = append(named, cmp.Or(c.Field, c.Name))
-	}
-
-	var unread []string
-	for _, part := range slices.Concat(l.Keys.Parts, l.partNames(fromNamePart)) {
-		if !slices.Contains(named, part) {
-			unread = append(unread, part)
-		}
-	}
-	return unread
+	named := lists.Map(columns, func(c Column) string { return cmp.Or(c.Field, c.Name) })
+	return lists.Without(slices.Concat(l.Keys.Parts, l.partNames(fromNamePart)), named)
 }
 
 // resemblesAnyPart reports whether a column and one of the parts have similar names, such as post_id and {id}.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -54,12 +55,7 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	valueFields := m.fieldsReadBy(valueColumns)
 
 	// A field that both kinds of column read counts as a value field.
-	var keyFields []string
-	for _, field := range m.fieldsReadBy(keyColumns) {
-		if !slices.Contains(valueFields, field) {
-			keyFields = append(keyFields, field)
-		}
-	}
+	keyFields := lists.Without(m.fieldsReadBy(keyColumns), valueFields)
 	fields = slices.Concat(keyFields, valueFields)
 
 	// If the application writes only primary key fields, they have to count as values, or nothing would be consumed.

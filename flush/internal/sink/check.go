@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -22,11 +23,7 @@ func (s *SQL) Check(ctx context.Context) error {
 
 // addMissingGrants appends all the GRANT statements that the job needs to err, which names at most one privilege.
 func (s *SQL) addMissingGrants(ctx context.Context, err error) error {
-	var mapped []*dialect.Table
-	for _, r := range s.tableRoutes() {
-		mapped = append(mapped, r.Table)
-	}
-
+	mapped := lists.Map(s.tableRoutes(), func(r *route.Route) *dialect.Table { return r.Table })
 	grants := s.Tables.FindMissingGrants(ctx, s.DB, mapped, s.Routes.Takes(), s.ErrorCodeOf)
 	if len(grants) == 0 {
 		return err
@@ -82,10 +79,7 @@ func (s *SQL) explainFenceError(ctx context.Context, err error) error {
 
 // CheckTables checks that each route's table matches its mapping, and joins the errors.
 func (s *SQL) CheckTables(ctx context.Context) error {
-	var errs []error
-	for _, r := range s.Routes {
-		errs = append(errs, s.checkTable(ctx, r))
-	}
+	errs := lists.Map(s.Routes, func(r *route.Route) error { return s.checkTable(ctx, r) })
 	return errors.Join(errs...)
 }
 
@@ -120,10 +114,7 @@ func (s *SQL) CheckMappings(ctx context.Context) error {
 
 // CheckPrivileges checks that the database accepts writes to each route's table, and joins the errors.
 func (s *SQL) CheckPrivileges(ctx context.Context) error {
-	var errs []error
-	for _, r := range s.tableRoutes() {
-		errs = append(errs, s.checkTablePrivileges(ctx, r))
-	}
+	errs := lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTablePrivileges(ctx, r) })
 	return errors.Join(errs...)
 }
 
@@ -143,10 +134,7 @@ func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
 
 // CheckZones returns an error for each column that is evidently meant to get the current local time, but would get UTC.
 func (s *SQL) CheckZones(ctx context.Context) error {
-	var errs []error
-	for _, r := range s.tableRoutes() {
-		errs = append(errs, s.Tables.CheckZones(ctx, s.DB, r.Table))
-	}
+	errs := lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })
 	return errors.Join(errs...)
 }
 
