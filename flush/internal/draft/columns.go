@@ -141,7 +141,8 @@ func (m *mapping) printPiece(f *form, p *piece, c tableColumn, questions ...ques
 	settings := "type: " + scalar(t.String())
 	if types := p.typesFor(c); len(types) > 1 {
 		settings = "type: " + blank
-		questions = append(questions, question{text: "How does the text column store " + p.describe() + "?", choices: types})
+		text := "How does the text column store " + p.describe() + "? For another format, see " + sqlGuide
+		questions = append(questions, question{text: text, choices: types})
 	}
 	if !p.isBound() {
 		c = tableColumn{Name: blank, Type: t}
@@ -222,8 +223,9 @@ func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
 	}
 	for _, c := range columns {
 		notes := m.describeChoice(p, c)
-		if t := p.typeFor(c); t != p.typeFor(first) {
-			notes = slices.Insert(notes, 0, "with type: "+scalar(t.String()))
+		if types := p.typesFor(c); !slices.Equal(types, p.typesFor(first)) {
+			answers := lists.Map(types, func(t choice) string { return t.answer })
+			notes = slices.Insert(notes, 0, "with type: "+strings.Join(answers, " or "))
 		}
 		q.choices = append(q.choices, choice{scalar(c.Name), strings.Join(notes, "; ")})
 	}
@@ -252,8 +254,8 @@ func (m *mapping) describeChoice(p *piece, c tableColumn) (notes []string) {
 func (m *mapping) askForValue(f *form, c tableColumn) {
 	t := cmp.Or(c.Type, textType)
 	pieces := m.piecesFor(c)
-	if mayHoldTime(c) {
-		t.Kind = value.KindOfName(snakeCase(c.Name))
+	if kind := value.KindOfName(snakeCase(c.Name)); t == textType && kind.IsTime() {
+		t.Kind = kind // SQLite has no other type for a time
 	} else if len(pieces) > 0 {
 		t = pieces[0].typeFor(c)
 	}

@@ -153,12 +153,6 @@ var compactDay = regexp.MustCompile(`^20\d\d(0[1-9]|1[0-2])[0-3]\d$`)
 // of the values in Redis.
 func (p *piece) typeFor(c tableColumn) value.Type {
 	t := c.Type
-	if mayHoldTime(c) && p.mostly(compactDay.MatchString) {
-		t.Kind = value.Date
-	} else if mayHoldTime(c) && p.unitOfTime() != value.RFC3339 {
-		t.Kind = value.Timestamp
-	}
-
 	switch {
 	case t.Kind == 0, // the column accepts any type
 		t.Kind == value.Int64 && p.kind == value.Bool,
@@ -173,13 +167,21 @@ func (p *piece) typeFor(c tableColumn) value.Type {
 	return t
 }
 
-// typesFor returns the answers for "type". A text column may store a Unix time or a compact day in either of two ways.
+// typesFor returns the answers for "type". There are two if an existing text column gets a Unix time or a compact day,
+// because the application may store either that or a readable time.
 func (p *piece) typesFor(c tableColumn) []choice {
-	t := p.typeFor(c)
-	if c.Type != textType || !t.Kind.IsTime() {
-		return []choice{{answer: scalar(t.String())}}
+	typeAs := func(kind value.Kind) string {
+		return scalar(p.typeFor(tableColumn{Type: value.Type{Kind: kind}}).String())
 	}
-	return []choice{{scalar(t.String()), "converted to ISO 8601, as in 2026-01-02"}, {"text", "stored as in Redis"}}
+	unchanged := choice{"text", "stored as in Redis"}
+	switch {
+	case c.Type != textType || c.Declared == "" || isID(c.Name):
+	case p.mostly(compactDay.MatchString):
+		return []choice{{typeAs(value.Date), "converted to a date such as 2026-01-02"}, unchanged}
+	case p.unitOfTime() != value.RFC3339:
+		return []choice{{typeAs(value.Timestamp), "converted to a date and time, in SQLite as 2026-01-02T15:04:05.000000Z"}, unchanged}
+	}
+	return []choice{{answer: scalar(p.typeFor(c).String())}}
 }
 
 // unitOfTime returns the unit in which the values are Unix times of this century, or else value.RFC3339.

@@ -79,11 +79,6 @@ func (t *table) isIndexed(c tableColumn) bool {
 	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, c.Name) })
 }
 
-// mayHoldTime reports whether an existing text column is named like a time. SQLite has no other type for one.
-func mayHoldTime(c tableColumn) bool {
-	return c.Type == textType && c.Declared != "" && value.KindOfName(snakeCase(c.Name)).IsTime()
-}
-
 func columnNames(columns []tableColumn) []string {
 	return lists.Map(columns, func(c tableColumn) string { return c.Name })
 }
