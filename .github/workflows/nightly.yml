@@ -41,7 +41,7 @@ jobs:
           - target: test-versions-newest
     # The runner's own MySQL conflicts with MariaDB's package. --init reaps the orphans of killed processes.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5

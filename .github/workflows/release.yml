@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: '1.26'
+          go-version: '1.27'
           check-latest: true # the binaries include the standard library, so they need its security fixes
           cache: false # don't ship code that another workflow compiled
       - name: Keep git describe from choosing a release candidate on the same commit

@@ -120,8 +120,8 @@ func TestInvalidOptionsAreRejected(t *testing.T) {
 
 func TestSteadyRateExcludesFirstBatch(t *testing.T) {
 	first := firstBatch{Rows: 10, Took: 3 * time.Second}
-	several := cell{result: result{Rows: first.Rows + 100, Took: first.Took + time.Second, First: first}}
-	single := cell{result: result{Rows: first.Rows, Took: 4 * time.Second, First: first}}
+	several := cell{Rows: first.Rows + 100, Took: first.Took + time.Second, First: first}
+	single := cell{Rows: first.Rows, Took: 4 * time.Second, First: first}
 
 	assert.Equal(t, several.steadyRate(), 100)
 	assert.Equal(t, single.steadyRate(), 10.0/4, "the first batch counts if it is the only one")

@@ -60,7 +60,7 @@ func (b *bench) measureFollow(ctx context.Context) error {
 
 // followOn writes n keys, and follows them with a new worker for each method.
 func (b *bench) followOn(ctx context.Context, db target, on *servers, n int) error {
-	if err := b.prepare(ctx, trial{buffer: buffer{Layout: followed, Entries: n}, db: db, on: on}); err != nil {
+	if err := b.prepare(ctx, trial{Layout: followed, Entries: n, db: db, on: on}); err != nil {
 		return err
 	}
 
@@ -71,7 +71,7 @@ func (b *bench) followOn(ctx context.Context, db target, on *servers, n int) err
 			return err
 		}
 
-		_, err := b.runWorker(ctx, trial{buffer: buffer{Layout: followed}, db: db, on: on, start: running, done: func(c cell) error {
+		_, err := b.runWorker(ctx, trial{Layout: followed, db: db, on: on, start: running, done: func(c cell) error {
 			if c.Method != method {
 				return fmt.Errorf("the worker follows with %q", c.Method)
 			}

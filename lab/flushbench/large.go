@@ -37,7 +37,7 @@ func (b *bench) measureLargeKey(ctx context.Context) error {
 	b.head("llrrrrr", "change", "worker", "CPU s of worker + Redis + database", "total", "÷ the first worker", "rows read", "peak, MiB")
 
 	for _, change := range []boardChange{oneScore, oneScoreDeleting, oneRemoval} {
-		plain := trial{buffer: buffer{Layout: leaderboard, Entries: b.rows, Follows: true, Change: change}, db: db, start: running}
+		plain := trial{Layout: leaderboard, Entries: b.rows, Follows: true, Change: change, db: db, start: running}
 		rechecking := plain
 		rechecking.Recheck = 5 * time.Minute
 		baseline := plain

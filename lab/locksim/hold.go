@@ -236,8 +236,7 @@ func (sim *simulation) loses(c *call, h *hold, err error) {
 	}
 
 	h.ends(now)
-	var lost *lockkeeper.LostError
-	if errors.As(err, &lost) {
+	if lost, ok := errors.AsType[*lockkeeper.LostError](err); ok {
 		h.lost, h.hasExpired = true, isExpiry(lost)
 		if lost.Reason == script.NotOurs {
 			h.Early = now

@@ -283,8 +283,7 @@ type errorLine string
 func (e errorLine) Error() string { return string(e) }
 
 func replyError(err error) errorLine {
-	var e *lockkeeper.ReplyError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		return errorLine(e.Line())
 	}
 

@@ -2,7 +2,7 @@
 // the image's root certificates, and make api-check runs apidiff.
 module github.com/lockkeeper/lockkeeper/packaging/tools
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	github.com/goreleaser/nfpm/v2/cmd/nfpm
@@ -83,7 +83,7 @@ require (
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	go.yaml.in/yaml/v4 v4.0.0-rc.6 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
-	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // indirect
+	golang.org/x/crypto/x509roots/fallback v0.0.0-20261222204925-9fdfd382df7f // indirect
 	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f // indirect
 	golang.org/x/mod v0.44.0 // indirect
 	golang.org/x/net v0.65.0 // indirect
