@@ -32,8 +32,8 @@ func TestSyntaxAcceptedByReleasesKeepsItsMeaning(t *testing.T) {
 		"run: [a]\ndir: 1e-3":                                    "a|1e-3",
 		"run: [a]\ndir: 99999999999999999999":                    "a|99999999999999999999",
 
-		"shell:\ndate":                "sh|-c|date",
-		"shell: echo [a, -] {b:c}\td": "sh|-c|echo [a, -] {b:c}\td",
+		"shell:\ndate":                                             "sh|-c|date",
+		"shell: echo [a, -] {b:c}\td":                              "sh|-c|echo [a, -] {b:c}\td",
 		"shell: curl\n  -H 'Accept: text/csv'\n  a\ndir: d":        "sh|-c|curl -H 'Accept: text/csv' a|d",
 		"shell: | # \xFC\n   \n  # it's\n  {a:b}\n # \xFC\ndir: ,": "sh|-c|\n# it's\n{a:b}\n|,",
 	} {
