@@ -46,18 +46,29 @@ func startIdleBoard(env *flushtest.Env, interval time.Duration) *idleJob {
 	return j
 }
 
-// awaitSkip waits until the key has gone unread for longer than the last scan's cooldown.
+// awaitSkip waits until the key has gone unread for longer than the last scan's cooldown. It counts polls instead of time,
+// because each cooldown is ten times as long as a scan, which can take seconds on a busy machine.
 func (j *idleJob) awaitSkip() {
 	j.T.Helper()
-	j.WaitFor("the worker skips a poll", func() bool {
-		members := j.ReadStatus().Members
-		if len(members) != 1 || len(members[0].Scans) == 0 {
-			return false
-		}
+	const maxPolls = 30
+	for range maxPolls {
+		var took time.Duration
+		j.WaitFor("the worker reports a scan", func() bool {
+			members := j.ReadStatus().Members
+			if len(members) != 1 || len(members[0].Scans) == 0 {
+				return false
+			}
+			took = members[0].Scans[0].Took
+			return true
+		})
+
 		reads := j.reads.Load()
-		time.Sleep(3*j.interval + 10*members[0].Scans[0].Took)
-		return j.reads.Load() == reads
-	})
+		time.Sleep(3*j.interval + 10*took)
+		if j.reads.Load() == reads {
+			return
+		}
+	}
+	j.T.Fatalf("the worker read the key in each of %d periods, want it to skip a poll", maxPolls)
 }
 
 // requireScore changes a score, and waits for its row.
