@@ -28,10 +28,6 @@ NO_RACE_PATTERN := /internal/(lock/core|flushstate|schedulerules|memredis|test/r
 # but then the detector reports races on data that a sync.Map protects. No other target shares these builds, so
 # they can skip the debug information that the linker would discard.
 RACE := -race -gcflags=all=-dwarf=false -gcflags='modernc.org/...=-dwarf=false -d=checkptr=0'
-# The simulations spend much of their time in the Lua interpreter, which only one goroutine uses at a time. If code
-# without instrumentation copies a slice from its stack, the detector reports a race with the previous user of that
-# memory. So the interpreter's appends use the heap, and its subpackages, which have such slices, stay instrumented.
-RACE += -gcflags='github.com/yuin/gopher-lua=-dwarf=false -race=false -d=variablemakethreshold=0'
 test-race-%: export CGO_ENABLED := 1
 # By default, the race detector delays the end of each process by a second.
 test-race-%: export GORACE := atexit_sleep_ms=0
