@@ -1,5 +1,4 @@
-# Go modules are left out, because go.mod lists the minimum supported versions.
-# See CONTRIBUTING.md#dependency-versions.
+# Go modules are left out, because make update-deps updates all of them together.
 version: 2
 updates:
   - package-ecosystem: github-actions

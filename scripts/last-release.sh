@@ -3,7 +3,7 @@
 # Prints the tag or commit of the latest release that precedes the working tree. Prereleases don't count.
 set -euo pipefail
 
-last_untagged_release=43f2509d3b36 # 0.16
+last_untagged_release=cb3c3ff6ba4a # 0.17
 
 if ! git cat-file -e "$last_untagged_release^{commit}" 2>/dev/null; then
 	echo "last-release: the git history is incomplete; use a full clone, or run git fetch --unshallow --tags" >&2

@@ -1,19 +1,17 @@
-# The parts of make test-all and make test-versions. "plain" means without -race. The minimum versions of the
-# dependencies are in go.mod, and the current ones in packaging/current.mod and lab/go.mod.
+# The parts of make test-all and make test-versions. "plain" means without -race.
 #
-#   Target                          Tests                                Dependencies
-#   test-race-root                  Main module except NO_RACE_PATTERN   Current
-#   test-plain-root                 NO_RACE_PATTERN                      Minimum
-#   test-plain-bulk                 testcost.Bulk                        Minimum
-#   test-plain-drivers              Adapters, SQL drivers                Minimum
-#   test-plain-{redis,valkey}       Short, newest servers                Minimum
-#   test-{race,plain}-lab           Short, lab                           Current
-#   test-race-endtoend              End-to-end suite                     Current
-#   test-plain-browser              Dashboard                            Current
-#   test-versions-{oldest,newest}   Short, pinned servers (nightly)      Minimum
+#   Target                          Tests
+#   test-race-root                  Main module except NO_RACE_PATTERN
+#   test-plain-root                 NO_RACE_PATTERN
+#   test-plain-bulk                 testcost.Bulk
+#   test-plain-{redis,valkey}       Short, newest servers
+#   test-{race,plain}-lab           Short, lab
+#   test-race-endtoend              End-to-end suite
+#   test-plain-browser              Dashboard
+#   test-versions-{oldest,newest}   Short, pinned servers (nightly)
 
 TEST_PARTS := test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-race-endtoend \
-	test-plain-browser test-plain-drivers test-plain-redis test-plain-valkey
+	test-plain-browser test-plain-redis test-plain-valkey
 
 # timed-TARGET makes TARGET and prints its duration. It also appends that line to the file DURATIONS, if that is set.
 timed-%:
@@ -32,9 +30,8 @@ test-race-%: export CGO_ENABLED := 1
 # By default, the race detector delays the end of each process by a second.
 test-race-%: export GORACE := atexit_sleep_ms=0
 
-# The race detector runs with the current dependencies. make test and the other runs in the root have the oldest.
 test-race-root:
-	@$(call gotest,.) $(CURRENT_MODFILE) $(RACE) $$($(LIST_PACKAGES) | grep -Ev '$(NO_RACE_PATTERN)')
+	@$(call gotest,.) $(RACE) $$($(LIST_PACKAGES) | grep -Ev '$(NO_RACE_PATTERN)')
 
 # $(call remaining,PATTERN) lists the matching packages. AFTER_TEST=1 omits those that make test has run in full.
 remaining = $(LIST_PACKAGES) | grep -E '$(1)'$(if $(AFTER_TEST), | xargs scripts/remaining-packages.sh)
@@ -44,11 +41,6 @@ test-plain-root:
 
 test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)
-
-# Here the long tests of the clients and drivers meet the oldest dependencies.
-DRIVERS := /adapters|/internal/sql/sqlopen$$
-test-plain-drivers:
-	@packages=$$($(call remaining,$(DRIVERS))) && $(call gotest,.) $$packages
 
 # These tests are slow, and their results don't depend on a server's version.
 EVENT_TABLES := StartedTickEndsInOneSuccessOrOneAlert|FreeSemaphoreChangesNoOutcome|SemaphoreEvents|OneOffJobEvents

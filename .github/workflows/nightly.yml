@@ -82,8 +82,4 @@ jobs:
         with:
           go-version: stable
       - run: go install golang.org/x/vuln/cmd/govulncheck@latest
-      - name: Check the minimum dependency versions
-        run: govulncheck ./...
-      - name: Check the release binary, which has the current versions
-        if: ${{ !cancelled() }}
-        run: make build && govulncheck -mode binary bin/lockkeeper
+      - run: govulncheck ./...

@@ -29,9 +29,6 @@ import (
 
 const platforms = "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64"
 
-// currentVersions makes the go command use current dependencies. go.mod has the oldest that work.
-const currentVersions = "-modfile=packaging/current.mod"
-
 func main() {
 	out := flag.String("o", "dist", "the `folder` for the release; that of another version is deleted")
 	list := flag.String("platforms", platforms, "`OS/ARCH` of each binary, with commas in between")
@@ -184,7 +181,7 @@ func (r *release) identify(ctx context.Context) error {
 func (r *release) build(ctx context.Context, system, arch, work string) (binary string, err error) {
 	binary = filepath.Join(work, system+"-"+arch)
 	flags := fmt.Sprintf("-s -w -X '%s=%s %s %s'", r.stamp, r.version, r.commit, r.date.Format(time.RFC3339))
-	_, err = command(ctx, goEnv(system, arch), "go", "build", currentVersions, "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", binary, r.program)
+	_, err = command(ctx, goEnv(system, arch), "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", binary, r.program)
 	return binary, err
 }
 

@@ -137,7 +137,7 @@ const notices = "THIRD-PARTY-LICENSES"
 // licenses returns the text of notices for a platform.
 func (r *release) licenses(ctx context.Context, system, arch string) ([]byte, error) {
 	const format = "{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}\t{{.Dir}}{{end}}{{end}}"
-	list, err := command(ctx, goEnv(system, arch), "go", "list", currentVersions, "-deps", "-f", format, r.program)
+	list, err := command(ctx, goEnv(system, arch), "go", "list", "-deps", "-f", format, r.program)
 	if err != nil {
 		return nil, err
 	}

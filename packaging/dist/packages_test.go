@@ -1,7 +1,6 @@
 package main
 
 import (
-	"debug/buildinfo"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -54,25 +53,9 @@ func TestPackages(t *testing.T) {
 	// In another process, because the race detector makes compression ten times slower.
 	run(t, nil, "go", "run", "./packaging/dist", "-o", dist, "-platforms", "linux/"+runtime.GOARCH)
 
-	t.Run("versions", func(t *testing.T) { checkVersions(t, globOne(t, dist, "*-linux-*.tar.gz")) })
 	t.Run("deb", func(t *testing.T) { checkDeb(t, globOne(t, dist, "*.deb")) })
 	t.Run("rpm", func(t *testing.T) { checkRPM(t, globOne(t, dist, "*.rpm")) })
 	t.Run("image", func(t *testing.T) { checkImage(t, dist) })
-}
-
-// checkVersions checks that the binary in an archive has the current dependencies, not the oldest.
-func checkVersions(t *testing.T, archive string) {
-	data, err := os.ReadFile(archive)
-	require.NoError(t, err)
-	_, binary := untar(t, data)
-	info, err := buildinfo.ReadFile(binary)
-	require.NoError(t, err)
-	require.Greater(t, len(info.Deps), 0, "the binary must list its dependencies")
-
-	current := run(t, nil, "cat", "packaging/current.mod")
-	for _, module := range info.Deps {
-		assert.Contains(t, current, module.Path+" "+module.Version)
-	}
 }
 
 // globOne returns the single file of a directory that matches a pattern.

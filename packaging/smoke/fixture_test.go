@@ -58,7 +58,7 @@ func buildBinary(t *testing.T) string {
 	}
 
 	binary := filepath.Join(t.TempDir(), "lockkeeper.exe") // only Windows needs the extension
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-C", "../..", "-modfile=packaging/current.mod",
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-C", "../..",
 		"-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/lockkeeper")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	output, err := cmd.CombinedOutput()

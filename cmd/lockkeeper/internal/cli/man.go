@@ -96,7 +96,7 @@ func page(c *cobra.Command, b build) string {
 		set   *pflag.FlagSet
 	}{{"OPTIONS", c.LocalFlags()}, {"GLOBAL OPTIONS", c.InheritedFlags()}} {
 		if c.Runnable() && flags.set.HasAvailableFlags() {
-			verbatim(&p, flags.title, flags.set.FlagUsagesWrapped(72))
+			verbatim(&p, flags.title, flagUsages(flags.set, 72))
 		}
 	}
 

@@ -17,7 +17,7 @@ import (
 )
 
 // previousRelease is the commit or tag of the release that Upgrade runs beside this version.
-const previousRelease = "43f2509d3b36"
+const previousRelease = "cb3c3ff6ba4a"
 
 // Upgrade runs a test in which processes of the previous release and of this version work side by side on the same Redis
 // and database. The test runs twice. In an upgrade, first is the release; in a downgrade, it is this version.
