@@ -68,7 +68,7 @@ func scheduleCases(l *limits) []benchCase {
 			args: []string{"pause", `{"reason":"` + problem + `"}`, "lockkeeper:wake:schedule:s", "job", life}, wantPrefix: "1"},
 		{script: jobstore + "/lua/canceled.lua", what: "one job", fill: [][]string{{"HSET", "state", "canceled", "7 {}"}},
 			keys: keys[1:2], wantPrefix: "7 {}"},
-		{script: jobstore + "/lua/stop.lua", what: "a run in progress", fill: append(job, []string{"HSET", "state", "stoppable", "1"}), keys: keys[1:2],
+		{script: jobstore + "/lua/stop.lua", what: "a run in progress", fill: job, keys: keys[1:2],
 			args: []string{"tick", "1796078002000", `{"reason":"` + problem + `"}`, problem, label, "lockkeeper:wake:schedule:s", "job", life}, wantPrefix: "asked"},
 		{script: jobstore + "/lua/join.lua", what: "a job that is paused and runs", fill: job, keys: keys[1:],
 			args: []string{"every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", "", "", "0", "0"}, wantPrefix: "[1"},

@@ -62,7 +62,7 @@ func operatorActions(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.L
 		jobs := []schedule.JobStatus{{Name: "charge", Running: &schedule.Run{ID: "5"}}}
 		return &monitor.Schedule{Schedule: "pay", Processes: make([]monitor.ScheduleProcess, 1), Jobs: jobs}, nil
 	}
-	const startRun = "return redis.call('HSET', KEYS[1], 'run', '7 tick 20 5 me', 'stoppable', '7')"
+	const startRun = "return redis.call('HSET', KEYS[1], 'run', '7 tick 20 5 me')"
 	stateKey := locks.Prefix() + schedule.LockName("pay", "charge") + ":state"
 	_, err = locks.Conn().Eval(ctx, startRun, []string{stateKey}, nil)
 	require.NoError(t, err)

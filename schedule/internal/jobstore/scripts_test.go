@@ -71,14 +71,14 @@ const (
 
 	noData         = ""
 	unchanged      = "unchanged"
-	tickRunning    = "run=7 tick 20 US me,started=MS,stoppable=7"
-	triggerRunning = "run=7 trigger 20 US me,started=MS,stoppable=7"
+	tickRunning    = "run=7 tick 20 US me,started=MS"
+	triggerRunning = "run=7 trigger 20 US me,started=MS"
 	tickStopped    = "stop=tick 20 8 {}\nby ann"
 	tickFailed     = "cut=7 tick 20 ,ended=7 tick 20 ,outcome=7 tick 20 failed"
 	tickEnded      = ">7 tick 20 5 US ok me"
 )
 
-const laterTickRunning = "run=7 tick 90000 US me,started=MS,stoppable=7"
+const laterTickRunning = "run=7 tick 90000 US me,started=MS"
 
 var (
 	afterSkippedTicks = argv{"number": "90000", "previousTick": "60000"}
@@ -163,7 +163,7 @@ var scriptCases = map[string][]scriptCase{
 			wantReply: "[run US]", want: "last=90000," + laterTickRunning},
 		{name: "short gap after a long one", before: "gap=10 900000,last=900000",
 			args: argv{"number": "960000", "previousTick": "930000"}, wantReply: "[run US]",
-			want: "gap=10 900000,last=960000,run=7 tick 960000 US me,started=MS,stoppable=7"},
+			want: "gap=10 900000,last=960000,run=7 tick 960000 US me,started=MS"},
 		{name: "tick in the gap", before: "gap=10 MS+2h,last=MS+2h",
 			wantReply: "[run US]", want: "gap=20 MS+2h,last=MS+2h," + tickRunning},
 		{name: "tick in a past gap", before: "gap=10 90,last=90", wantReply: "[done]", want: unchanged},
@@ -258,14 +258,16 @@ var scriptCases = map[string][]scriptCase{
 		{name: "forget", before: "last=10,>a", args: argv{"action": "forget"}, wantReply: "US", want: noData},
 	},
 	"stop": {
-		{name: "leader's tick", before: "last=10,run=7 tick 20 5 me,stoppable=7",
+		{name: "leader's tick", before: "last=10,run=7 tick 20 5 me",
+			wantReply: "asked", want: "last=20,run=7 tick 20 5 me,stop=tick 20 US {}\nby ann"},
+		{name: "run of an older release", before: "last=20,run=7 tick 20 5 me,stoppable=7",
 			wantReply: "asked", want: "last=20,run=7 tick 20 5 me,stop=tick 20 US {}\nby ann,stoppable=7"},
-		{name: "second request", before: "last=20,run=7 tick 20 5 me," + tickStopped + ",stoppable=7",
+		{name: "second request", before: "last=20,run=7 tick 20 5 me," + tickStopped,
 			args: argv{"note": "by bob"}, wantReply: "asked", want: unchanged},
-		{name: "pending retry", before: "ended=7 trigger 20 ,retry=7 9,stoppable=7", args: argv{"kind": "trigger"},
-			wantReply: "asked", want: "run=7 trigger 20 US me,stop=trigger 20 US {}\nby ann,stoppable=7"},
-		{name: "run that has ended", before: "ended=7 tick 20 ,stoppable=7", wantReply: "over", want: unchanged},
-		{name: "another run", before: "run=7 tick 200 5 me,stoppable=7", wantReply: "over", want: unchanged},
+		{name: "pending retry", before: "ended=7 trigger 20 ,retry=7 9", args: argv{"kind": "trigger"},
+			wantReply: "asked", want: "run=7 trigger 20 US me,stop=trigger 20 US {}\nby ann"},
+		{name: "run that has ended", before: "ended=7 tick 20 ", wantReply: "over", want: unchanged},
+		{name: "another run", before: "run=7 tick 200 5 me", wantReply: "over", want: unchanged},
 	},
 	"look": {
 		{name: "last success", before: "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me",

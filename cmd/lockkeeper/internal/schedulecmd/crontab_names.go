@@ -34,7 +34,7 @@ func (g recordGroup) hasName(name string) bool {
 }
 
 // jobRecords holds a schedule's records, keyed by their entries' BaseName. That applies even if BaseName is a value,
-// so that 0.16 finds the record and uses the same name for the job.
+// because existing records are stored under it.
 type jobRecords map[string]recordGroup
 
 // A naming holds the inputs for naming a crontab's jobs.

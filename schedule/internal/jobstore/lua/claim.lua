@@ -145,8 +145,8 @@ if attemptAndStart then
   end
 end
 
--- 6. Record the claim. Only 0.16 reads 'stoppable', and refuses to stop a run without it.
-redis.call('HSET', stateKey, 'run', attempt .. nowUs .. ' ' .. scheduler, 'started', formatInt(nowMs), 'stoppable', fence)
+-- 6. Record the claim.
+redis.call('HSET', stateKey, 'run', attempt .. nowUs .. ' ' .. scheduler, 'started', formatInt(nowMs))
 if stoppedRun then -- the request was for another run
   redis.call('HDEL', stateKey, 'stop')
 end

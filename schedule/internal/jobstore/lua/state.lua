@@ -31,7 +31,6 @@
 --   trigger    NUMBER JSON                   a manual run that hasn't been claimed
 --   canceled   NUMBER JSON                   the last trigger that an operator canceled
 --   stop       KIND NUMBER US JSON\nNOTE     a request to stop that run; NOTE goes into the history
---   stoppable  FENCE                         the last attempt; only 0.16 reads this
 --
 -- Hosts with different time zone databases can resolve one local time to different instants. A zoned tick therefore
 -- includes its local time, in seconds. Its LAST_MS is ahead of TICK_MS; see cron.ZonedTickAt.
