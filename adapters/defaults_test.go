@@ -31,7 +31,7 @@ const (
 var busyClients = map[string]func(t *testing.T, link *faultyLink, addr string) (conn lockkeeper.Conn, closeClient func()){
 	"go-redis": func(t *testing.T, link *faultyLink, addr string) (lockkeeper.Conn, func()) {
 		rdb := redis.NewClient(&redis.Options{
-			Addr: addr, Dialer: link.goRedisDialer(t), PoolSize: goRedisPoolSize,
+			Addr: addr, Dialer: link.dial, PoolSize: goRedisPoolSize,
 			MaintNotificationsConfig: noMaintNotifications(),
 		})
 		fillPool(goRedisPoolSize, func() io.Closer { return borrowConn(t, rdb) })

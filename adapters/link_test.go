@@ -59,10 +59,6 @@ func (l *faultyLink) dial(ctx context.Context, network, addr string) (net.Conn, 
 	return linkConn{Conn: conn, link: l, number: l.dialed.Add(1)}, err
 }
 
-func (l *faultyLink) goRedisDialer(t *testing.T) func(context.Context, string, string) (net.Conn, error) {
-	return redistest.GoRedisDialer(t, redis.Version(), l.dial)
-}
-
 type linkConn struct {
 	net.Conn
 	link   *faultyLink
@@ -89,7 +85,7 @@ func (c linkConn) Write(b []byte) (int, error) {
 
 var clientsOverLink = map[string]func(t *testing.T, link *faultyLink, addr string) lockkeeper.Conn{
 	"go-redis": func(t *testing.T, link *faultyLink, addr string) lockkeeper.Conn {
-		return newGoRedis(t, redis.NewClient(&redis.Options{Addr: addr, Dialer: link.goRedisDialer(t)}))
+		return newGoRedis(t, redis.NewClient(&redis.Options{Addr: addr, Dialer: link.dial}))
 	},
 	"rueidis": func(t *testing.T, link *faultyLink, addr string) lockkeeper.Conn {
 		return newRueidis(t, rueidisOptions(link, addr))
@@ -214,7 +210,7 @@ func slowClient(
 ) *lockkeeper.Client {
 	link.delay.Store(int64(delay))
 	conn := newGoRedis(t, redis.NewClient(&redis.Options{
-		Addr: addr, Dialer: link.goRedisDialer(t), DialTimeout: 10 * time.Second, ReadTimeout: 10 * time.Second,
+		Addr: addr, Dialer: link.dial, DialTimeout: 10 * time.Second, ReadTimeout: 10 * time.Second,
 		MaintNotificationsConfig: noMaintNotifications(),
 	}))
 
@@ -299,7 +295,7 @@ func TestLostLeaseErrorNamesExhaustedPool(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 
 	runInBubble(t, "go-redis", func(t *testing.T, link *faultyLink) {
-		dial := link.goRedisDialer(t)
+		dial := link.dial
 		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: dial, PoolSize: 1, PoolTimeout: time.Hour})
 		lease := acquire(t, warmClient(t, newGoRedis(t, rdb)), "orders")
 		defer borrowConn(t, rdb).Close()

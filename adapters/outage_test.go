@@ -75,7 +75,7 @@ func TestStallKeepsIdleConnections(t *testing.T) {
 
 	for name, open := range map[string]openFunc{
 		"go-redis": func(t *testing.T, link *faultyLink) (lockkeeper.Conn, func() io.Closer, func() int) {
-			rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: link.goRedisDialer(t), PoolSize: 40})
+			rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: link.dial, PoolSize: 40})
 			borrow := func() io.Closer { return borrowConn(t, rdb) }
 			return newGoRedis(t, rdb), borrow, func() int { return int(rdb.PoolStats().IdleConns) }
 		},
@@ -166,7 +166,7 @@ func TestTryRetriesIfRueidisClosesSharedConnection(t *testing.T) {
 func TestDeadIdleConnectionsCostNoLease(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 	runInBubble(t, "go-redis", func(t *testing.T, link *faultyLink) {
-		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: link.goRedisDialer(t), PoolSize: 30})
+		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: link.dial, PoolSize: 30})
 		locks := warmClient(t, newGoRedis(t, rdb))
 		lease, err := locks.Mutex("orders", lockkeeper.WithTTL(10*time.Second)).Try(t.Context())
 		require.NoError(t, err)

@@ -33,8 +33,7 @@ func (c *Conn) Gate(key string) *breaker.Breaker {
 // breakerOf returns the breaker of a server in a cluster or a ring.
 func (c *Conn) breakerOf(server *redis.Client) *breaker.Breaker {
 	return c.breakers.Get(server.Options().Addr, func() breaker.Client {
-		// Before 9.24, the hook is unnecessary, and AddHook is not safe for concurrent use.
-		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && hasMinorVersion(24) {
+		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster {
 			server.AddHook(reloadHook{c, server})
 		}
 

@@ -19,8 +19,7 @@ func TestLocksOnACluster(t *testing.T) {
 	redistest.ClusterSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 		// A wait for the pool would take a timer that go-redis shares with tests outside the bubble.
 		const poolSize = 100
-		dial := redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial)
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{to.Addr}, Dialer: dial, PoolSize: poolSize})
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{to.Addr}, Dialer: to.Bridge.Dial, PoolSize: poolSize})
 		t.Cleanup(func() { _ = rdb.Close() })
 		return New(rdb)
 	})
@@ -47,17 +46,13 @@ func TestEvalWaitDuringAReshard(t *testing.T) {
 }
 
 func TestReloadSkipsUnresponsiveNode(t *testing.T) {
-	if !hasMinorVersion(24) {
-		t.Skip("reloads don't wait for each other before go-redis 9.24")
-	}
 	const reloads = 40 // each begins with a random node
 	cluster := redistest.ClusterOf(t, redistest.StartCluster(t, 2, 0))
 	frozen := cluster.Primary("key").Addr()
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // goroutines of go-redis may outlive its Close
 		var bridge redistest.Bridge
-		dial := redistest.GoRedisDialer(t, redis.Version(), bridge.Dial)
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), Dialer: dial})
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), Dialer: bridge.Dial})
 		defer rdb.Close()
 		conn := New(rdb)
 		for range 2 { // the first request loads the slot map

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A pipelineHook is a hook that handles only pipelines.
@@ -77,8 +78,7 @@ func TestPipelineReportsFailedLogin(t *testing.T) {
 
 	replies, err := conn.Pipeline(t.Context(), []lockkeeper.Command{{Head: []string{"GET"}, Key: "key"}})
 
-	if err == nil { // since 9.24, go-redis sets the error on each command
-		err, _ = replies[0].(error)
-	}
-	assert.ErrorContains(t, err, "WRONGPASS")
+	require.NoError(t, err, "go-redis sets the error on each command")
+	reply, _ := replies[0].(error)
+	assert.ErrorContains(t, reply, "WRONGPASS")
 }

@@ -81,7 +81,7 @@
 // go-redis reuses pooled connections even if a firewall or failover has silently dropped them. When a
 // request gets no response but a new connection works, the Conn probes all idle connections
 // concurrently, and go-redis closes the unresponsive ones. This includes the separate pool that
-// go-redis 9.23 and later use for pipelines.
+// go-redis uses for pipelines.
 //
 // This takes a second or two, which is long enough to lose a lease with a short TTL. To avoid it, lower
 // Options.ConnMaxIdleTime from its default of 30 minutes to one minute.

@@ -183,8 +183,7 @@ func TestNewDoesNotAffectOtherUsersOfTheClient(t *testing.T) {
 	bridge := new(redistest.Bridge)
 	synctest.Test(t, func(t *testing.T) {
 		const readTimeout = 300 * time.Millisecond
-		dial := redistest.GoRedisDialer(t, redis.Version(), bridge.Dial)
-		rdb := connect(t, &redis.Options{Addr: server.Addr(), ReadTimeout: readTimeout, MaxRetries: -1, Dialer: dial})
+		rdb := connect(t, &redis.Options{Addr: server.Addr(), ReadTimeout: readTimeout, MaxRetries: -1, Dialer: bridge.Dial})
 		before := *rdb.Options()
 
 		conn := New(rdb)
@@ -246,8 +245,7 @@ func TestTiming(t *testing.T) {
 	for name, protocol := range map[string]int{"RESP2": 2, "RESP3": 3} {
 		t.Run(name, func(t *testing.T) {
 			redistest.TimingSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
-				dial := redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial)
-				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: dial}))
+				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: to.Bridge.Dial}))
 			})
 		})
 	}

@@ -43,7 +43,7 @@ func (prefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proc
 	}
 }
 
-// Before go-redis 9.24, baseClient.clone in its redis.go omits the hooks.
+// A client from WithTimeout keeps the hooks: see baseClient.clone in go-redis's redis.go.
 func TestHookSeesEvalWaitOnce(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)

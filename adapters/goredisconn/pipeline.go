@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"reflect"
 	"sync"
 	"time"
 
@@ -63,7 +62,7 @@ func (r *request) result(ctx context.Context) (any, error) {
 
 // execPipeline runs a pipeline for the server of key, which may block it for up to blocks.
 //
-// Since 9.23, go-redis has a second pool for pipelines. pingServer doesn't reach its connections, which can all be dead
+// go-redis has a second pool for pipelines. pingServer doesn't reach its connections, which can all be dead
 // while the main pool works. An overdue pipeline therefore starts a check, so that its retry gets a live connection.
 func (c *Conn) execPipeline(ctx context.Context, pipe redis.Pipeliner, key string, blocks time.Duration) error {
 	check := time.AfterFunc(blocks+c.Gate(key).MaxSilence(), func() { c.checkPipelinePool(key) })
@@ -119,12 +118,12 @@ func (c *Conn) checkPipelinePool(key string) {
 		func(context.Context) error { return nil }) // keep the connections if the server refuses new ones
 }
 
-// idlePipelineConns returns 0 if there is no pipeline pool. It uses reflection because older versions lack the field.
+// idlePipelineConns returns 0 if there is no pipeline pool.
 func idlePipelineConns(server *redis.Client) int {
-	stats := reflect.ValueOf(server.PoolStats()).Elem().FieldByName("PipelineStats")
-	if stats.Kind() != reflect.Pointer || stats.IsNil() {
+	stats := server.PoolStats().PipelineStats
+	if stats == nil {
 		return 0
 	}
 
-	return int(stats.Elem().FieldByName("IdleConns").Uint())
+	return int(stats.IdleConns)
 }

@@ -57,7 +57,7 @@ func (defaultUser) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.U
 	return auth.NewBasicCredentials("default", "any password"), func() error { return nil }, nil
 }
 
-// Since go-redis 9.23, pipelines have their own pool: see PipelinePoolSize in its options.go.
+// Pipelines have their own pool: see PipelinePoolSize in go-redis's options.go.
 func TestEvalWaitRecoversFromDroppedConnections(t *testing.T) {
 	const idleConns, maxFailures = 8, 2
 	server := redistest.Start(t)
@@ -70,7 +70,7 @@ func TestEvalWaitRecoversFromDroppedConnections(t *testing.T) {
 				var network firewall
 				rdb := redis.NewClient(&redis.Options{
 					Addr:                         server.Addr(),
-					Dialer:                       redistest.GoRedisDialer(t, redis.Version(), network.dial),
+					Dialer:                       network.dial,
 					StreamingCredentialsProvider: credentials,
 				})
 				defer rdb.Close()
@@ -160,9 +160,8 @@ func TestClusterHooksSeePipelinedRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				defer time.Sleep(time.Minute) // goroutines of go-redis may outlive its Close
-				dial := redistest.GoRedisDialer(t, redis.Version(), new(firewall).dial)
 				addrs := []string{node.Addr()}
-				rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, Dialer: dial, PoolSize: 2 * leases})
+				rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, Dialer: new(firewall).dial, PoolSize: 2 * leases})
 				defer rdb.Close()
 				if tt.clusterHook != nil {
 					rdb.AddHook(tt.clusterHook)

@@ -48,7 +48,7 @@ func delegateOf(wrapper redis.Cmdable) redis.Cmdable {
 	}
 
 	ownerType := owner.Elem().Type()
-	isAutoPipeliner := ownerType.String() == "redis.AutoPipeliner" // older go-redis versions lack the type
+	isAutoPipeliner := ownerType == reflect.TypeFor[redis.AutoPipeliner]()
 	var delegates []redis.Cmdable
 	for i := range ownerType.NumField() {
 		field := ownerType.Field(i)

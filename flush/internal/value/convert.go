@@ -1,10 +1,10 @@
 package value
 
 import (
-	"encoding/hex"
 	"fmt"
 	"strings"
 	"unicode/utf8"
+	"uuid"
 )
 
 // Rules say what to do with values that are nearly valid. The zero Rules reject them.
@@ -165,16 +165,14 @@ func appendLowerASCII(b []byte, s string) []byte {
 	return b
 }
 
-// A UUID is written as hexadecimal digits, either bare or grouped 8-4-4-4-12 by dashes.
-const (
-	bareUUIDLen    = 32
-	groupedUUIDLen = 36
-)
+// groupedUUIDLen is the length of a UUID whose hexadecimal digits are grouped 8-4-4-4-12 by dashes.
+const groupedUUIDLen = 36
 
 // toUUID converts a UUID to the grouped form in lowercase.
 func toUUID(s string) (any, error) {
-	raw, ok := parseUUID(s)
-	if !ok {
+	id, err := uuid.Parse(s)
+	isWrapped := len(s) > groupedUUIDLen // in braces or as a URN
+	if err != nil || isWrapped {
 		return nil, fmt.Errorf("%s is not a UUID", quote(s))
 	}
 
@@ -182,37 +180,5 @@ func toUUID(s string) (any, error) {
 	if isFormatted {
 		return s, nil
 	}
-	return formatUUID(raw), nil
-}
-
-func parseUUID(s string) (raw [16]byte, ok bool) {
-	digits := make([]byte, 0, bareUUIDLen)
-	switch {
-	case len(s) == bareUUIDLen:
-		digits = append(digits, s...)
-	case isGroupedUUID(s):
-		for _, group := range [...]string{s[:8], s[9:13], s[14:18], s[19:23], s[24:]} {
-			digits = append(digits, group...)
-		}
-	default:
-		return raw, false
-	}
-
-	_, err := hex.Decode(raw[:], digits)
-	return raw, err == nil
-}
-
-func isGroupedUUID(s string) bool {
-	return len(s) == groupedUUIDLen && s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-'
-}
-
-func formatUUID(raw [16]byte) string {
-	text := make([]byte, 0, groupedUUIDLen)
-	for i, group := range [...][]byte{raw[:4], raw[4:6], raw[6:8], raw[8:10], raw[10:]} {
-		if i > 0 {
-			text = append(text, '-')
-		}
-		text = hex.AppendEncode(text, group)
-	}
-	return string(text)
+	return id.String(), nil
 }

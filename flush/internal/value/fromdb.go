@@ -5,6 +5,7 @@ import (
 	"math"
 	"strconv"
 	"time"
+	"uuid"
 )
 
 // FromDB converts a value that a driver of database/sql has returned for the column. The result
@@ -78,7 +79,7 @@ func (t Type) fromBytes(b []byte) (any, error) {
 	case t.Kind == Bytes:
 		return b, nil
 	case t.Kind == UUID && len(b) == 16:
-		return formatUUID([16]byte(b)), nil
+		return uuid.UUID(b).String(), nil
 	case t.Kind == Bool && len(b) == 1 && b[0] <= 1: // a BIT(1) column
 		return b[0] == 1, nil
 	}

@@ -105,13 +105,14 @@ func (o *mysqlOptions) tlsConfig() (*tls.Config, error) {
 	}
 
 	if o.certFile != "" {
-		pair, err := o.loadClientCertificate()
+		pair, err := tls.LoadX509KeyPair(o.certFile, o.keyFile)
 		if err != nil {
 			return nil, fmt.Errorf("can't load the ssl-cert and ssl-key files: %w", err)
 		}
 
-		config.Certificates = []tls.Certificate{pair}
-		reloadClientCertificate(config, o.loadClientCertificate)
+		config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return o.currentCertificate(request, pair), nil
+		}
 	}
 
 	if o.tlsMode == tlsVerifyCA {
@@ -121,8 +122,19 @@ func (o *mysqlOptions) tlsConfig() (*tls.Config, error) {
 	return config, nil
 }
 
-func (o *mysqlOptions) loadClientCertificate() (tls.Certificate, error) {
-	return tls.LoadX509KeyPair(o.certFile, o.keyFile)
+// currentCertificate rereads the client certificate for a handshake, because a process can outlive it. If that fails,
+// for example halfway through a renewal, it uses the initial one.
+func (o *mysqlOptions) currentCertificate(request *tls.CertificateRequestInfo, initial tls.Certificate) *tls.Certificate {
+	certificate, err := tls.LoadX509KeyPair(o.certFile, o.keyFile)
+	if err != nil {
+		certificate = initial
+	}
+
+	if request.SupportsCertificate(&certificate) != nil { // send none, as crypto/tls does: a password may be enough
+		return new(tls.Certificate)
+	}
+
+	return &certificate
 }
 
 // verifiesInJDBC reports whether MariaDB Connector/J verifies the server's certificate for a URL because of useSsl=true.

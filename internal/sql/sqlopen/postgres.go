@@ -72,10 +72,6 @@ func (d Database) postgresConfig(fallbacks postgresFallbacks) (*pgx.ConnConfig, 
 		return nil, fmt.Errorf("database %s: the driver rejected the URL: %s", d, causeOf(err))
 	}
 
-	for _, config := range tlsConfigs(cfg) {
-		reloadClientCertificate(config, o.loadClientCertificate)
-	}
-
 	cfg.Password = cmp.Or(d.password, cfg.Password)
 	if len(d.server.addresses) > 1 {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, hostTimeout)
@@ -120,15 +116,6 @@ func (o *postgresOptions) parse() (*pgx.ConnConfig, error) {
 		}
 	}
 
-	// Anyone can get a certificate from one of the system's CAs, so only its name proves anything (GHSA-w722-7wvf-5whx).
-	checksOnlySystemCAs := func(config *tls.Config) bool { return config.VerifyPeerCertificate != nil && config.RootCAs == nil }
-	if slices.ContainsFunc(tlsConfigs(cfg), checksOnlySystemCAs) {
-		cfg, err = pgx.ParseConfig(o.head + o.forDriver.with(option{"sslmode", "verify-full"}).query())
-		if err != nil {
-			return nil, err
-		}
-	}
-
 	if o.needsTLS13 {
 		for _, config := range tlsConfigs(cfg) {
 			config.MinVersion = tls.VersionTLS13
@@ -146,21 +133,6 @@ func tlsConfigs(cfg *pgx.ConnConfig) []*tls.Config {
 	}
 
 	return slices.DeleteFunc(configs, func(config *tls.Config) bool { return config == nil })
-}
-
-// loadClientCertificate lets pgx find the files, which the URL, the environment or a service file can name.
-func (o *postgresOptions) loadClientCertificate() (tls.Certificate, error) {
-	cfg, err := o.parse()
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-
-	configs := tlsConfigs(cfg)
-	if len(configs) == 0 || len(configs[0].Certificates) == 0 {
-		return tls.Certificate{}, errors.New("the client certificate was removed")
-	}
-
-	return configs[0].Certificates[0], nil
 }
 
 func (d Database) preparePostgres(fallbacks postgresFallbacks) (*sql.DB, error) {

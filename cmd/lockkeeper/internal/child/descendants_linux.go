@@ -320,13 +320,13 @@ func readProcess(pid int) (process, bool) {
 // contain any character.
 func parseStat(line string) (p process, ok bool) {
 	const threads = 17
-	last := strings.LastIndexByte(line, ')')
-	fields := strings.Fields(line[last+1:])
-	if last < 0 || len(fields) <= threads {
+	head, tail, _ := strings.CutLast(line, ")")
+	fields := strings.Fields(tail)
+	if len(fields) <= threads {
 		return p, false
 	}
 
-	_, p.name, _ = strings.Cut(line[:last], "(")
+	_, p.name, _ = strings.Cut(head, "(")
 	_, err := fmt.Sscan(line, &p.id)
 	_, ferr := fmt.Sscan(strings.Join(fields[1:4], " "), &p.parent, &p.group, &p.session)
 

@@ -85,17 +85,15 @@ func startIn(job windows.Handle, cmd *exec.Cmd) error {
 	return nil
 }
 
-// assign adds a process to a job. It opens a second handle, because Process.WithHandle requires Go 1.26. The ID can't be
-// reused while p keeps the first one open.
+// assign adds a process to a job.
 func assign(job windows.Handle, p *os.Process) error {
-	handle, err := windows.OpenProcess(windows.PROCESS_SET_QUOTA|windows.PROCESS_TERMINATE, false, uint32(p.Pid))
+	var assignErr error
+	err := p.WithHandle(func(handle uintptr) { assignErr = windows.AssignProcessToJobObject(job, windows.Handle(handle)) })
 	if err != nil {
-		return os.NewSyscallError("OpenProcess", err)
+		return err
 	}
 
-	err = windows.AssignProcessToJobObject(job, handle)
-	_ = windows.CloseHandle(handle)
-	return os.NewSyscallError("AssignProcessToJobObject", err)
+	return os.NewSyscallError("AssignProcessToJobObject", assignErr)
 }
 
 func isBareScript(error) bool { return false }

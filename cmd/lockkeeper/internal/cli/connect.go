@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -167,8 +166,8 @@ func (s *Server) IsOpenToHost() bool {
 // universalOptions returns the options for a Sentinel or cluster client.
 func (s *Server) universalOptions() *redis.UniversalOptions {
 	o := s.server
-	universal := &redis.UniversalOptions{
-		Addrs: s.hosts, MasterName: s.primary,
+	return &redis.UniversalOptions{
+		Addrs: s.hosts, MasterName: s.primary, AuthEmptyPassword: o.AuthEmptyPassword,
 		Username: o.Username, Password: o.Password, CredentialsProvider: o.CredentialsProvider, DB: o.DB, TLSConfig: o.TLSConfig,
 		ClientName: o.ClientName, Protocol: o.Protocol, DisableIdentity: o.DisableIdentity,
 		MaxRetries: o.MaxRetries, DialerRetries: o.DialerRetries, ContextTimeoutEnabled: o.ContextTimeoutEnabled,
@@ -176,14 +175,6 @@ func (s *Server) universalOptions() *redis.UniversalOptions {
 		PoolSize: o.PoolSize, PoolFIFO: o.PoolFIFO, PoolTimeout: o.PoolTimeout, MaxIdleConns: o.MaxIdleConns, MaxActiveConns: o.MaxActiveConns,
 		ConnMaxIdleTime: o.ConnMaxIdleTime, ConnMaxLifetime: o.ConnMaxLifetime, ConnMaxLifetimeJitter: o.ConnMaxLifetimeJitter,
 	}
-
-	// The oldest supported go-redis lacks this option.
-	const authEmptyPassword = "AuthEmptyPassword"
-	if field := reflect.ValueOf(universal).Elem().FieldByName(authEmptyPassword); field.IsValid() {
-		field.Set(reflect.ValueOf(o).Elem().FieldByName(authEmptyPassword))
-	}
-
-	return universal
 }
 
 // newClusterClient creates a Redis Cluster client. go-redis has no cluster option for Valkey 9's numbered databases, so

@@ -230,8 +230,6 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 
 	options, err := redis.ParseURL(rawURL)
 	if err == nil {
-		// The oldest go-redis in go.mod doubles the brackets of an IPv6 address without a port.
-		options.Addr = strings.NewReplacer("[[", "[", "]]", "]").Replace(options.Addr)
 		return options, nil
 	}
 
