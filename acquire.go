@@ -156,7 +156,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	var overdue *asyncRequest  // the first request, while it continues beyond its deadline
 	var hasResentReleases bool // Try has resent a release that an outage delayed
 	for isFirst := true; ; isFirst = false {
-		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Options: l.options, Sent: now, Deadline: machine.Deadline(now)}}
+		r := acquireRequest{lock: l, Owner: owner, Options: l.options, Sent: now, Deadline: machine.Deadline(now)}
 		r.notAfter = c.transport.ServerTime(machine.Until())
 		machine.Asked(r.notAfter)
 		r.Deadline = c.health.StretchDeadline(now, r.Deadline, machine.Until())

@@ -309,7 +309,7 @@ func (l *Lock) requestsForParts(now core.Instant) []acquireRequest {
 			owner = part.ownerWith(token)
 		}
 
-		requests[i] = acquireRequest{lock: part, Request: core.Request{Owner: owner, Options: part.options, Sent: now}}
+		requests[i] = acquireRequest{lock: part, Owner: owner, Options: part.options, Sent: now}
 	}
 
 	return requests

@@ -111,8 +111,7 @@ func ExampleLock_Try() {
 	process(work, "worker-1: processing orders")
 
 	other, err := there.Mutex("orders").Try(ctx)
-	var held *lockkeeper.HeldError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*lockkeeper.HeldError](err); ok {
 		fmt.Println("worker-2: held by", held.Holder.Label)
 		return
 	}

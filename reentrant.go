@@ -245,8 +245,7 @@ func (l *Lock) explainOwnHold(ctx context.Context, err error) {
 	}
 
 	if own := l.leaseIn(ctx); own != nil {
-		var held *HeldError
-		if errors.As(err, &held) {
+		if held, ok := errors.AsType[*HeldError](err); ok {
 			held.Own = true
 			held.hint = l.hintFor(own)
 		}

@@ -306,7 +306,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 	}
 
 	now := c.clock.Now()
-	result := acquireResult{Reply: core.Reply{Status: core.Late}} // the request didn't rejoin the wait queue
+	result := acquireResult{Status: core.Late} // the request didn't rejoin the wait queue
 	switch {
 	case got.err != nil:
 		result = next.readResponse(got)

@@ -236,7 +236,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		}
 
 		// A transfer has the same reply as an acquire.
-		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
+		r := acquireRequest{lock: l.lock, Sent: now}
 		result := r.readResponse(response{reply, err})
 		switch result.Status {
 		case core.NoAnswer:

@@ -131,8 +131,8 @@ func TestSerializedValuesAreDecodedOrParked(t *testing.T) {
 
 func TestItemsAreConvertedToRowsOrParked(t *testing.T) {
 	id, n := Column{Name: "id", Type: Int64}, Column{Name: "n", Type: Int64}
-	defaulted := Column{Name: "c", Type: Int64, Default: pointerTo("9")}
-	one := Column{Name: "c", Type: Int64, Constant: pointerTo("1")}
+	defaulted := Column{Name: "c", Type: Int64, Default: new("9")}
+	one := Column{Name: "c", Type: Int64, Constant: new("1")}
 	hour := Column{Name: "at", Type: Timestamp}
 	text := Column{Name: "a", Type: Text}
 	ref := Column{Name: "ref", Type: Int64, Nulls: []string{"None", "n.a."}}
@@ -252,10 +252,10 @@ func TestAdviceFitsTheColumn(t *testing.T) {
 func TestDefaultNowIsTimeOfConversion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := Mapping{Keys: "{id}", Table: "t", Key: []Column{{Name: "id", Type: Text}}, Columns: []Column{
-			{Name: "given", Type: Date, Default: pointerTo(Now)},
-			{Name: "at", Type: "timestamp(s)", Default: pointerTo(Now)},
-			{Name: "day", Type: Date, Default: pointerTo(Now), Zone: "America/New_York"},
-			{Name: "word", Type: Text, Default: pointerTo(Now)},
+			{Name: "given", Type: Date, Default: new(Now)},
+			{Name: "at", Type: "timestamp(s)", Default: new(Now)},
+			{Name: "day", Type: Date, Default: new(Now), Zone: "America/New_York"},
+			{Name: "word", Type: Text, Default: new(Now)},
 		}}
 		require.NoError(t, m.Check())
 		mapper := m.compile(sharesRows).Mapper
@@ -269,7 +269,8 @@ func TestDefaultNowIsTimeOfConversion(t *testing.T) {
 	})
 }
 
-func pointerTo[T any](v T) *T { return &v }
+//go:fix inline
+func pointerTo[T any](v T) *T { return new(v) }
 
 // valuesOf returns the cells after the key, for a mapping whose key has one part.
 func valuesOf(m *rows.Mapper, v *rows.Value) ([]any, *rows.BadValue) {

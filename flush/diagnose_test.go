@@ -87,7 +87,7 @@ func sendCommands(env *flushtest.Env, commands string) {
 	env.T.Helper()
 	for command := range strings.SplitSeq(commands, ";") {
 		var args []any
-		for _, arg := range strings.Fields(command) {
+		for arg := range strings.FieldsSeq(command) {
 			args = append(args, arg)
 		}
 		if len(args) > 0 {

@@ -128,8 +128,7 @@ func (simSink) FindMissingTables(context.Context, []string) ([]string, error) { 
 func (s simSink) Check(context.Context) error { return s.read("ping", func(*simDB) {}) }
 
 func (simSink) Class(err error) Class {
-	var dbErr *simDBError
-	if errors.As(err, &dbErr) {
+	if dbErr, ok := errors.AsType[*simDBError](err); ok {
 		return dbErr.class
 	}
 	return Transient

@@ -116,7 +116,7 @@ func TestSchedulerWorksWithDocumentedPermissions(t *testing.T) {
 
 func TestSchedulerNeedsEachDocumentedPermission(t *testing.T) {
 	server := redistest.Start(t)
-	for _, command := range strings.Fields(scheduleCommands) {
+	for command := range strings.FieldsSeq(scheduleCommands) {
 		t.Run("without "+command, func(t *testing.T) {
 			withRealRedis(t, server, func(t *testing.T, server *redistest.Server) {
 				server.Do(t, "FLUSHALL")

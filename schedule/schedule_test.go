@@ -705,8 +705,7 @@ func TestRunReturnsOnlyPermanentErrors(t *testing.T) {
 
 func assertReplyError(t *testing.T, err error) {
 	t.Helper()
-	var reply *lockkeeper.ReplyError
-	if !errors.As(err, &reply) {
+	if _, ok := errors.AsType[*lockkeeper.ReplyError](err); !ok {
 		t.Errorf("got error %v, want a ReplyError", err)
 	}
 }

@@ -50,8 +50,8 @@ func delegateOf(wrapper redis.Cmdable) redis.Cmdable {
 	ownerType := owner.Elem().Type()
 	isAutoPipeliner := ownerType == reflect.TypeFor[redis.AutoPipeliner]()
 	var delegates []redis.Cmdable
-	for i := range ownerType.NumField() {
-		field := ownerType.Field(i)
+	for field := range ownerType.Fields() {
+		field := field
 		mayDelegate := field.Anonymous || isAutoPipeliner && field.Name == "pipeliner"
 		if !mayDelegate {
 			continue

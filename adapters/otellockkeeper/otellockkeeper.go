@@ -60,7 +60,7 @@ type reporter struct {
 
 // NewTrace returns a Trace for Config.Trace. Several clients can share it.
 func NewTrace(opts ...Option) *lockkeeper.Trace {
-	r := &reporter{config: config{tracers: otel.GetTracerProvider(), meters: otel.GetMeterProvider()}}
+	r := &reporter{tracers: otel.GetTracerProvider(), meters: otel.GetMeterProvider()}
 	for _, opt := range opts {
 		opt(&r.config)
 	}

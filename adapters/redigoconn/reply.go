@@ -36,8 +36,7 @@ func reply(raw any) (any, error) {
 
 // failure converts a redigo error to a lockkeeper.Conn error.
 func failure(ctx context.Context, err error) error {
-	var sent redis.Error
-	if errors.As(err, &sent) {
+	if sent, ok := errors.AsType[redis.Error](err); ok {
 		return lockkeeper.NewReplyError(string(sent))
 	}
 

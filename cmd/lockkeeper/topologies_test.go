@@ -238,7 +238,7 @@ func (d *deployment) startWithDefaultTimeouts(args ...string) *clitest.Process {
 func (d *deployment) startBusySchedule() *clitest.Process {
 	d.t.Helper()
 	jobs := "schedule: busy\njobs:\n"
-	for _, name := range strings.Fields("a b c d e f") {
+	for name := range strings.FieldsSeq("a b c d e f") {
 		jobs += "  - {name: " + name + ", every: 1s, run: [\"true\"]}\n"
 	}
 

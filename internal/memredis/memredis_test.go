@@ -26,8 +26,7 @@ func startRedis(t *testing.T) *redistest.Conn {
 
 // describe formats a reply with its types, or returns the code of an error reply.
 func describe(reply any, err error) string {
-	var replyErr *lockkeeper.ReplyError
-	if errors.As(err, &replyErr) {
+	if replyErr, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		return replyErr.Code
 	}
 	return fmt.Sprintf("%#v %v", reply, err)

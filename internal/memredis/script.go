@@ -70,8 +70,7 @@ func (s *Server) Run(script *Script, keys, args []string) (any, error) {
 	in.G.Global.RawSetString("KEYS", toTable(in.LState, keys))
 	in.G.Global.RawSetString("ARGV", toTable(in.LState, args))
 	in.Push(in.NewFunctionFromProto(script.code))
-	var raised *lua.ApiError
-	if errors.As(in.PCall(0, 1, nil), &raised) {
+	if raised, ok := errors.AsType[*lua.ApiError](in.PCall(0, 1, nil)); ok {
 		if _, err := fromLua(raised.Object); err != nil {
 			return nil, err
 		}

@@ -64,8 +64,7 @@ func (p Place) Errorf(format string, args ...any) error {
 
 // PlaceOf returns the place of an error, or the zero Place.
 func PlaceOf(err error) Place {
-	var placed *Error
-	if errors.As(err, &placed) {
+	if placed, ok := errors.AsType[*Error](err); ok {
 		return placed.Place
 	}
 

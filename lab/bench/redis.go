@@ -57,17 +57,17 @@ type primaries []*redis.Client
 // usage returns the sum over all primaries.
 func (p primaries) usage(ctx context.Context) (usage, error) {
 	u := usage{commands: map[string]int64{}}
-	var info string
+	var info strings.Builder
 	for _, admin := range p {
 		text, err := admin.Do(ctx, "INFO", "commandstats", "cpu").Text()
 		if err != nil {
 			return u, err
 		}
 
-		info += text
+		info.WriteString(text)
 	}
 
-	for line := range strings.Lines(info) {
+	for line := range strings.Lines(info.String()) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		switch {
 		case name == "used_cpu_sys" || name == "used_cpu_user":

@@ -46,7 +46,8 @@ type trial struct {
 }
 
 func (t trial) name() string {
-	name := fmt.Sprint(t.db, " ", t.Layout, " ", t.Entries, " ", t.do, " ", t.on.name, " ", t.path, " ", t.start, " ", t.Change)
+	var name strings.Builder
+	name.WriteString(fmt.Sprint(t.db, " ", t.Layout, " ", t.Entries, " ", t.do, " ", t.on.name, " ", t.path, " ", t.start, " ", t.Change))
 	for _, flag := range []struct {
 		word  string
 		isSet bool
@@ -56,11 +57,11 @@ func (t trial) name() string {
 		{"plain", t.usesPlainPool}, {"recheck", t.Recheck > 0},
 	} {
 		if flag.isSet {
-			name += " " + flag.word
+			name.WriteString(" " + flag.word)
 		}
 	}
 
-	return strings.Join(strings.Fields(strings.ToLower(name)), "-")
+	return strings.Join(strings.Fields(strings.ToLower(name.String())), "-")
 }
 
 // A cell is one measurement.

@@ -70,7 +70,7 @@ func (r *run) run(ctx context.Context, variant database.Variant) (err error) {
 
 	defer func() { _ = errors.Join(r.locks.Close(ctx), r.rdb.Close(), r.sql.Close()) }() // all requests have ended
 
-	r.fleet = &fleet{Fleet: rig.Fleet{Dir: r.dir, Variable: asWorker}, redis: access{Servers: []string{r.redis.Addr()}}, db: r.db, plant: r.plant}
+	r.fleet = &fleet{Dir: r.dir, Variable: asWorker, redis: access{Servers: []string{r.redis.Addr()}}, db: r.db, plant: r.plant}
 	defer r.fleet.Destroy()
 
 	if err := r.fleet.start(r.workers); err != nil {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -86,7 +85,7 @@ func (r *takeRun) runTakes(ctx context.Context, variant database.Variant) (err e
 		return err
 	}
 
-	r.fleet = &fleet{Fleet: rig.Fleet{Dir: r.dir, Variable: asWorker}, redis: r.servers.access, db: r.db, plant: r.plant, takes: true, follows: r.follow != ""}
+	r.fleet = &fleet{Dir: r.dir, Variable: asWorker, redis: r.servers.access, db: r.db, plant: r.plant, takes: true, follows: r.follow != ""}
 	defer r.fleet.Destroy()
 
 	if err := r.fleet.start(r.workers); err != nil {

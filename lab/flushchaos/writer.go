@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,13 +30,7 @@ func (a *account) allows(n int64) bool {
 		return true
 	}
 
-	for _, m := range a.maybe {
-		if n == m {
-			return true
-		}
-	}
-
-	return false
+	return slices.Contains(a.maybe, n)
 }
 
 // A writeMode says what the writers do from a start to the next finish.
@@ -74,8 +69,8 @@ func newWriter(redisAddr string, number int, seed uint64) (*writer, error) {
 	}
 
 	return &writer{
-		source: source{writer: number, rng: rand.New(rand.NewPCG(seed, uint64(number))), plain: number == 0},
-		rdb:    rdb, producer: producer, keys: flush.KeysOf("", job),
+		writer: number, rng: rand.New(rand.NewPCG(seed, uint64(number))), plain: number == 0,
+		rdb: rdb, producer: producer, keys: flush.KeysOf("", job),
 		accounts: make(map[string]*account), deleted: make(map[string]bool),
 		broken: make(map[string]bool), planted: make(map[string]bool), written: make(map[string]bool),
 	}, nil

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
 // A round is a part of a run, with a server, a database and workers of its own. Times with faults
@@ -132,7 +131,7 @@ func (r *round) run(ctx context.Context) (err error) {
 	}
 
 	first, all := r.redis.routes()
-	r.fleet = &fleet{Fleet: rig.Fleet{Dir: r.dir, Variable: asWorker}, journal: r.journal, common: assignment{
+	r.fleet = &fleet{Dir: r.dir, Variable: asWorker, journal: r.journal, common: assignment{
 		Topology: r.Topology, Redis: first, Pause: r.Pause, Pace: r.Pace, Locks: r.Locks, Loops: r.Loops, Seed: r.Seed, Scenes: r.Scenes,
 	}}
 	if r.server != nil {

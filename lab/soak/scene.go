@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -192,7 +193,8 @@ func (s *scene) title() string { return fmt.Sprintf("%s, %s", s.Situation, s.Rep
 
 // describe names a workload with all its settings.
 func (s *scene) describe(load *workload) string {
-	text := fmt.Sprintf("scene %d (%s): %s, %s", s.Number, s.title(), load.Kind, load.Use)
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf("scene %d (%s): %s, %s", s.Number, s.title(), load.Kind, load.Use))
 	for _, setting := range []struct {
 		name  string
 		isSet bool
@@ -201,11 +203,11 @@ func (s *scene) describe(load *workload) string {
 		{"several TTLs and labels", load.Varied}, {"FailoverPause", s.Pause > 0},
 	} {
 		if setting.isSet {
-			text += ", " + setting.name
+			text.WriteString(", " + setting.name)
 		}
 	}
 
-	return text
+	return text.String()
 }
 
 // lastLock returns the lock that a call gets last.

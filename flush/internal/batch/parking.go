@@ -35,15 +35,13 @@ type Parking struct {
 // NewParking returns the Parking for an existing Redis key if entry is wholeKey, or else for that entry of it.
 func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue) Parking {
 	return Parking{
-		Mark: m,
-		Cause: ledger.Cause{
-			Table:     mapping,
-			Column:    bad.Column,
-			Reason:    bad.Reason,
-			Entry:     entry,
-			Version:   m.Version,
-			IsInRedis: true,
-		},
+		Mark:      m,
+		Table:     mapping,
+		Column:    bad.Column,
+		Reason:    bad.Reason,
+		Entry:     entry,
+		Version:   m.Version,
+		IsInRedis: true,
 	}
 }
 
@@ -105,18 +103,16 @@ func (p *Parking) Describe() string {
 // ParkingOf converts a record of the lockkeeper_parked table to the shortened copy that Redis keeps for operators.
 func ParkingOf(e *dialect.ParkedEntry) Parking {
 	return Parking{
-		Mark:  ledger.Mark{Key: e.Key},
-		Waits: e.Waits,
-		Cause: ledger.Cause{
-			Table:  e.Mapping,
-			Column: e.Column,
-			Reason: e.Reason,
-			Code:   e.Code,
-			Entry:  strconv.FormatInt(e.ID, 10),
-			Kind:   ledger.TakenEntry,
-			Field:  preview(e.Name),
-			Value:  preview(e.Value),
-		},
+		Mark:   ledger.Mark{Key: e.Key},
+		Waits:  e.Waits,
+		Table:  e.Mapping,
+		Column: e.Column,
+		Reason: e.Reason,
+		Code:   e.Code,
+		Entry:  strconv.FormatInt(e.ID, 10),
+		Kind:   ledger.TakenEntry,
+		Field:  preview(e.Name),
+		Value:  preview(e.Value),
 	}
 }
 

@@ -3,6 +3,7 @@ package batch
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -16,22 +17,24 @@ func FoldCell(cell any) string { return FoldKey(value.PlainText(cell)) }
 
 // UpdatedRow names the row of a change that has a RowKey.
 func (c *Change) UpdatedRow() string {
-	name := "update " + c.RowKey.Name
+	var name strings.Builder
+	name.WriteString("update " + c.RowKey.Name)
 	for _, part := range c.RowKey.Parts {
-		name += "\x00" + FoldCell(c.Cells[part.Param])
+		name.WriteString("\x00" + FoldCell(c.Cells[part.Param]))
 	}
-	return name
+	return name.String()
 }
 
 // OpposedRows names the rows that an entry inserts and another mapping deletes, or the reverse.
 func (c *Change) OpposedRows() (names []string) {
 	for _, key := range c.Route.OpposedKeys {
-		name := key.Name
+		var name strings.Builder
+		name.WriteString(key.Name)
 		for _, cell := range key.Cells {
-			name += "\x00" + FoldCell(c.Cells[cell])
+			name.WriteString("\x00" + FoldCell(c.Cells[cell]))
 		}
-		if !slices.Contains(names, name) {
-			names = append(names, name)
+		if !slices.Contains(names, name.String()) {
+			names = append(names, name.String())
 		}
 	}
 	return names
@@ -50,11 +53,12 @@ func (c *Change) SharedRows() (names []string) {
 
 	// While a keyed update waits, so do its later statements. They must not overwrite the values of a newer entry.
 	for i, params := range c.Route.TableUse.Overwrites {
-		name := "overwrite " + c.Route.Name + " " + strconv.Itoa(i)
+		var name strings.Builder
+		name.WriteString("overwrite " + c.Route.Name + " " + strconv.Itoa(i))
 		for _, param := range params {
-			name += "\x00" + FoldCell(c.Cells[param])
+			name.WriteString("\x00" + FoldCell(c.Cells[param]))
 		}
-		names = append(names, name)
+		names = append(names, name.String())
 	}
 	return names
 }

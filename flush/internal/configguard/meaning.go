@@ -184,12 +184,13 @@ func (m *Meaning) setColumnSources(r *route.Route) {
 // "score, board: key part {board}". The result is only compared, never parsed.
 func deleteScopeOf(r *route.Route) string {
 	origins := r.Mapper.DescribeOrigins()
-	text := r.Table.Name
+	var text strings.Builder
+	text.WriteString(r.Table.Name)
 	for i, c := range r.Table.Key {
-		text += ", " + c.Name + ": " + origins[c.Name]
+		text.WriteString(", " + c.Name + ": " + origins[c.Name])
 		if constant := r.Mapper.Constant(i); constant != nil {
-			text += " " + value.Show(constant)
+			text.WriteString(" " + value.Show(constant))
 		}
 	}
-	return text
+	return text.String()
 }

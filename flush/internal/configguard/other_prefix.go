@@ -55,7 +55,7 @@ func CompareWithPrefix(
 
 		// A copy of a database keeps its identity. Two jobs with the same name can't both write to the original.
 		sharesDatabase := database != "" && theirs.Database == database && name != j.Name
-		other := rival{Owner: ledger.Owner{Job: name, Prefix: prefix}, meanings: theirs.Meanings, status: status}
+		other := rival{Job: name, Prefix: prefix, meanings: theirs.Meanings, status: status}
 		findings = append(findings, other.describeConflicts(j.Routes, control, sharesDatabase)...)
 	}
 	return findings, nil

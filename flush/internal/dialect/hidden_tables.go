@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -179,11 +180,11 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 		return nil
 	}
 
-	var calls string // the preceding statements that may switch the role through a function
+	var calls strings.Builder // the preceding statements that may switch the role through a function
 	for i, stmt := range s.parsed {
 		updated := stmt.UpdatedTables()
 		if len(updated) == 0 && stmt.At(stmt.Verb).Is("SELECT", "CALL") && stmt.Has("(") {
-			calls += stmt.Rewrite(func(int, usersql.Token) string { return "NULL" }) + ";"
+			calls.WriteString(stmt.Rewrite(func(int, usersql.Token) string { return "NULL" }) + ";")
 		}
 		secured, err := s.db.server.findSecured(ctx, q, updated...)
 		if err != nil {
@@ -197,8 +198,8 @@ func (s *Statements) checkPolicies(ctx context.Context, q Queryer, check func(se
 			if hiddenErr == nil {
 				continue
 			}
-			if calls != "" {
-				maySwitch, err := s.db.server.maySwitchRole(ctx, q, calls, t.quotedName)
+			if calls.String() != "" {
+				maySwitch, err := s.db.server.maySwitchRole(ctx, q, calls.String(), t.quotedName)
 				if err != nil {
 					return err
 				}

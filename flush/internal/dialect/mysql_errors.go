@@ -276,8 +276,7 @@ func findBlamedColumn(p *plan, rows [][]any, rejection error, code string) (blam
 	}
 
 	// The value may have been rejected by this package, before it reached the server.
-	var columnErr columnError
-	if errors.As(rejection, &columnErr) {
+	if columnErr, ok := errors.AsType[columnError](rejection); ok {
 		blamed.info = p.findColumn(columnErr.column)
 		blamed.index = slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == columnErr.column })
 		return blamed, blamed.info != nil

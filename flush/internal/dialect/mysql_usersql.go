@@ -372,11 +372,11 @@ func (b *mysqlBinding) buildCompoundStatement(ctx context.Context, rows int) str
 		settings = append(settings, fmt.Sprintf("max_statement_time = %.3f", seconds))
 	}
 
-	rowSQL := ""
+	var rowSQL strings.Builder
 	for _, stmt := range b.statements {
-		rowSQL += b.render(stmt.parsed, stmt.settings) + "; "
+		rowSQL.WriteString(b.render(stmt.parsed, stmt.settings) + "; ")
 	}
-	return setStatementPrefix(settings) + "BEGIN NOT ATOMIC " + strings.Repeat(rowSQL, rows) + "END"
+	return setStatementPrefix(settings) + "BEGIN NOT ATOMIC " + strings.Repeat(rowSQL.String(), rows) + "END"
 }
 
 // The code below recognizes a few shapes of user SQL from its tokens, without a full parser:

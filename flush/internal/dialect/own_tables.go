@@ -46,12 +46,13 @@ func (db *DB) createParkedSQL() string {
 
 // createOwnTableSQL returns a CREATE TABLE statement in which every column is NOT NULL.
 func (db *DB) createOwnTableSQL(table, primaryKey string, columns []string) string {
-	text := "CREATE TABLE IF NOT EXISTS " + table + " (\n"
+	var text strings.Builder
+	text.WriteString("CREATE TABLE IF NOT EXISTS " + table + " (\n")
 	for _, column := range columns {
-		text += "  " + column + " NOT NULL,\n"
+		text.WriteString("  " + column + " NOT NULL,\n")
 	}
-	text += "  PRIMARY KEY (" + primaryKey + ")\n"
-	return text + ")" + db.server.facts().tableOptions + ";\n"
+	text.WriteString("  PRIMARY KEY (" + primaryKey + ")\n")
+	return text.String() + ")" + db.server.facts().tableOptions + ";\n"
 }
 
 // An ownTable describes how a worker uses one of Lockkeeper's own tables.

@@ -30,8 +30,7 @@ func (db *DB) MayBeOversized(err error) bool {
 	if db.server.facts().packetLimitQuery == "" || sqlerr.Code(err) != "" {
 		return false
 	}
-	var network *net.OpError
-	if errors.As(err, &network) {
+	if network, ok := errors.AsType[*net.OpError](err); ok {
 		return !network.Timeout()
 	}
 	return errors.Is(err, driver.ErrBadConn) || errorContains(err, "invalid connection")

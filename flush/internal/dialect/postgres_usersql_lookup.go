@@ -17,7 +17,7 @@ func (b *postgresBinding) narrow(ctx context.Context, search *missingRowSearch) 
 	search.encode = b.encodeArgument
 
 	// A key such as "day = current_date" depends on the zone in which the statements run.
-	run := &postgresRun{statementRun: statementRun{Statements: b.user}, casts: b.casts}
+	run := &postgresRun{Statements: b.user, casts: b.casts}
 	hasTime := func(c Column) bool { return c.Type.Kind == value.Timestamp || c.Type.Kind == value.Date }
 	dependsOnZone := !search.lookup.IsPlain() || slices.ContainsFunc(b.user.params, hasTime)
 	if !dependsOnZone || !run.usesLocalZone() {

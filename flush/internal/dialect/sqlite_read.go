@@ -73,11 +73,12 @@ func (s sqlite) lookUpRows(
 func (s sqlite) lookUpSQL(p *plan, keyCount int, _ rowLock) string {
 	keyWidth := len(p.table.Key)
 	keyIndex := s.sentColumn(keyWidth) // numberedValues puts the index after the key's values
-	text := "SELECT " + keyIndex
+	var text strings.Builder
+	text.WriteString("SELECT " + keyIndex)
 	for i := keyWidth; i < len(p.columns); i++ {
-		text += ", " + p.qualifiedColumn(i)
+		text.WriteString(", " + p.qualifiedColumn(i))
 	}
-	return text + " FROM (" + s.numberedValues(keyCount, keyWidth) + ") AS lockkeeper_new" +
+	return text.String() + " FROM (" + s.numberedValues(keyCount, keyWidth) + ") AS lockkeeper_new" +
 		" JOIN " + p.quotedName + " ON " + s.joinCondition(p)
 }
 

@@ -251,11 +251,11 @@ func precedesColumnEquality(stmt *usersql.Statement, last int) bool {
 var comparisonParts = []string{"=", "!", "<", ">", "IS", "NOT", "DISTINCT", "FROM", "IN"}
 
 func isEqualityTest(operator []usersql.Token) bool {
-	var text string
+	var text strings.Builder
 	for _, t := range operator {
-		text += strings.ToUpper(t.Text)
+		text.WriteString(strings.ToUpper(t.Text))
 	}
-	return strings.HasPrefix(text, "IS") || slices.Contains([]string{"=", "==", "!=", "<>", "IN", "NOTIN"}, text)
+	return strings.HasPrefix(text.String(), "IS") || slices.Contains([]string{"=", "==", "!=", "<>", "IN", "NOTIN"}, text.String())
 }
 
 func isOperatorSign(t usersql.Token) bool { return t.Kind == usersql.Sign && !t.Is("(", ")", ",") }

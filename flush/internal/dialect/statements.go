@@ -38,10 +38,11 @@ func (p *plan) versionArgs(version int64) []any {
 // for mapped column i, and versionSQL is the one for VersionColumn. Key columns are not assigned.
 func (p *plan) assignments(versionSQL string, valueSQL func(i int) string) string {
 	keyWidth := len(p.table.Key)
-	mappedWidth := keyWidth + len(p.table.Columns) // excludes any unmapped auto-increment columns at the plan's end
-	if len(p.columns) < mappedWidth {
-		mappedWidth = len(p.columns) // the plan omits columns whose values are absent
-	}
+	mappedWidth := min(
+		// excludes any unmapped auto-increment columns at the plan's end
+		len(p.columns),
+		// the plan omits columns whose values are absent
+		keyWidth+len(p.table.Columns))
 
 	var terms []string
 	for i := keyWidth; i < mappedWidth; i++ {

@@ -74,8 +74,7 @@ func (j *Job) WarnOnce(subject, message string, details ...any) {
 // sqlfence.ErrFenced.
 func (j *Job) Acknowledge(ctx context.Context, epoch int64, ack *ledger.Ack) (ledger.AckCounts, error) {
 	counts, err := j.Ledger.Acknowledge(ctx, epoch, ack)
-	var laterEpoch *ledger.EpochError
-	if errors.As(err, &laterEpoch) {
+	if _, ok := errors.AsType[*ledger.EpochError](err); ok {
 		return counts, fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
 	}
 	return counts, err

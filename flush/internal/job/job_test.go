@@ -40,7 +40,7 @@ func TestWalkVisitsOnlyTheKeysOfTheWantedMappings(t *testing.T) {
 	for _, text := range []string{"user:admin:{id}", "totals", "absent", "user:{id*}"} {
 		pattern, err := rows.ParsePattern(text)
 		require.NoError(t, err)
-		mapper := &rows.Mapper{Layout: rows.Layout{Shape: hash, Keys: pattern}}
+		mapper := &rows.Mapper{Shape: hash, Keys: pattern}
 		j.Routes = append(j.Routes, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: mapper})
 	}
 	for _, key := range []string{"user:admin:1", "user:2", "totals", "post:3"} {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -41,7 +40,7 @@ func (t *tableLoader) encodePage(page [][]any) []*unit {
 func (t *tableLoader) firstUnit(page [][]any) *unit {
 	mapper := t.route.Mapper
 	pkPrefix := t.pkPrefixOf(page[0])
-	key := batch.DirtyKey{Mark: ledger.Mark{Key: mapper.KeyName(pkPrefix)}}
+	key := batch.DirtyKey{Key: mapper.KeyName(pkPrefix)}
 	if !mapper.ExactKey {
 		return &unit{key: key, stored: page[:1], item: mapper.Encode(page[0])}
 	}

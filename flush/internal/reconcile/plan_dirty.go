@@ -109,8 +109,7 @@ func (p *planner) planChangedSet(ctx context.Context, r *route.Route) error {
 	err := p.Job.WalkChangedSet(ctx, r.ChangedSet, func(page job.ChangedSetPage) error {
 		return p.planChangedKeys(ctx, r, page.Keys)
 	})
-	var wrongType *flushstate.ChangedTypeError
-	if errors.As(err, &wrongType) {
+	if _, ok := errors.AsType[*flushstate.ChangedTypeError](err); ok {
 		p.plan.ChangedSetErr = err
 		return nil
 	}

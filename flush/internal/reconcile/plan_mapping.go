@@ -55,11 +55,11 @@ func (p *planner) describeSQL(r *route.Route) string {
 		return p.Sink.Tables.Describe(r.Table)
 	}
 
-	var text string
+	var text strings.Builder
 	for _, statement := range r.SQL {
-		text += strings.TrimRight(statement, "; \n") + ";\n"
+		text.WriteString(strings.TrimRight(statement, "; \n") + ";\n")
 	}
-	return text
+	return text.String()
 }
 
 // recordTakeProblem records the first problem, other than the table itself, that would keep a worker from

@@ -16,7 +16,7 @@ func routesOf(t *testing.T, patterns ...string) (routes route.Routes) {
 	for _, text := range patterns {
 		pattern, err := rows.ParsePattern(text)
 		require.NoError(t, err)
-		mapper := &rows.Mapper{Layout: rows.Layout{Keys: pattern}}
+		mapper := &rows.Mapper{Keys: pattern}
 		routes = append(routes, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: mapper})
 	}
 	return routes

@@ -26,7 +26,7 @@ func FuzzPaths(f *testing.F) {
 			return
 		}
 
-		layout := Layout{Shape: Shape{Source: JSON}, Keys: &Pattern{}, IsJSON: true, ExactKey: true}
+		layout := Layout{Source: JSON, Keys: &Pattern{}, IsJSON: true, ExactKey: true}
 		m, _ := NewMapper(layout, nil, []Column{{Field: path, Type: value.Type{Kind: value.Text}}})
 		m.convertDocument(&Item{Value: Quoted.unwrap(text)}, make([]any, 1))
 		if !isStorableJSON(text) {

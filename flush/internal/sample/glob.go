@@ -33,15 +33,16 @@ func GlobToPattern(typed string) string {
 // nil, they are numbered.
 func JoinPattern(literals, names []string) string {
 	escapeBraces := strings.NewReplacer("{", "{{", "}", "}}").Replace
-	text := escapeBraces(literals[0])
+	var text strings.Builder
+	text.WriteString(escapeBraces(literals[0]))
 	for i, literal := range literals[1:] {
 		name := fmt.Sprint("part", i+1)
 		if names != nil {
 			name = names[i]
 		}
-		text += "{" + name + "}" + escapeBraces(literal)
+		text.WriteString("{" + name + "}" + escapeBraces(literal))
 	}
-	return text
+	return text.String()
 }
 
 // GlobOf converts a form to the syntax of --keys.

@@ -34,7 +34,7 @@ func TestNewWorkerSubscribesBeforeItRepeatsARequestedScan(t *testing.T) {
 
 	env.WaitFor("a worker's first scan follows its subscription", func() bool {
 		var hasScanned, wasEarly atomic.Bool
-		conn := &slowWatchConn{spyConn: spyConn{NoDeadlineConn: env.Conn, key: "player:77"}}
+		conn := &slowWatchConn{NoDeadlineConn: env.Conn, key: "player:77"}
 		conn.onRequest = func() {
 			wasEarly.CompareAndSwap(false, !conn.isSubscribed.Load())
 			hasScanned.Store(true)

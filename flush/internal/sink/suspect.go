@@ -29,8 +29,7 @@ func (s *SQL) FindSuspect(changes []batch.Change, mapping string, rejection erro
 }
 
 func (s *SQL) findSuspect(changes []batch.Change, mapping string, rejection error) *batch.Change {
-	var known changeError
-	if errors.As(rejection, &known) {
+	if known, ok := errors.AsType[changeError](rejection); ok {
 		return known.change
 	}
 

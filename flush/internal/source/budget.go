@@ -27,11 +27,11 @@ const (
 
 // A Budget limits the bytes that a pipeline returns. From the sizes of the replies, it learns the width of the next
 // pipeline: the number of scripts to put in it. The zero value is ready, and is safe for concurrent use.
-type Budget struct{ width int32 }
+type Budget struct{ width atomic.Int32 }
 
 // Width returns how many scripts the next pipeline should have at most.
 func (b *Budget) Width() int {
-	width := atomic.LoadInt32(&b.width)
+	width := b.width.Load()
 	if width == 0 {
 		return firstWidth
 	}
@@ -153,5 +153,5 @@ func (b *Budget) adjustWidth(replyCount, replyBytes, maxWidth int) {
 	growthLimit := max(b.Width(), maxWidthGrowth*replyCount)
 
 	width := max(1, min(idealWidth, growthLimit, maxWidth))
-	atomic.StoreInt32(&b.width, int32(width))
+	b.width.Store(int32(width))
 }

@@ -69,8 +69,7 @@ func (r *Redis) tryCommand(
 		return err
 	})
 
-	var refusal *lockkeeper.ReplyError
-	if errors.As(err, &refusal) {
+	if _, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		// As in a pipeline, an error reply is a result, not a failed request.
 		return err, nil
 	}

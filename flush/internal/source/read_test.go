@@ -175,7 +175,7 @@ func TestReaderStopsAtByteLimitButReadsOneValue(t *testing.T) {
 	shape, _ := rows.ShapeOf(rows.String)
 	reader := &source.Reader{
 		Redis:  source.NewRedis(conn, source.Job{OwnKey: "own", OutsideKey: "small"}),
-		Mapper: &rows.Mapper{Layout: rows.Layout{Shape: shape}},
+		Mapper: &rows.Mapper{Shape: shape},
 	}
 
 	const maxBytes = 1000

@@ -33,7 +33,7 @@ type pipelineTap struct {
 }
 
 func newPipelineTap(env *flushtest.Env) *pipelineTap {
-	return &pipelineTap{NoDeadlineConn: flushtest.NoDeadlineConn{Conn: goredisconn.New(env.Redis)}}
+	return &pipelineTap{Conn: goredisconn.New(env.Redis)}
 }
 
 func hasDataKey(words ...string) bool {

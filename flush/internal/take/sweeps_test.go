@@ -26,8 +26,8 @@ func TestSweepCoversOnlyTheEntriesOfItsRequest(t *testing.T) {
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
 			consumer := &Consumer{job: &job.Job{}}
-			retry := &sweep{Request: ledger.Request{Key: tc.key}, lastID: lastID}
-			drop := &sweep{Request: ledger.Request{Key: tc.key, IsDrop: true}, lastID: lastID}
+			retry := &sweep{Key: tc.key, lastID: lastID}
+			drop := &sweep{Key: tc.key, IsDrop: true, lastID: lastID}
 
 			assert.Equal(t, consumer.sweepCovers(retry, &tc.record), tc.wantRetry, "retry")
 			assert.Equal(t, consumer.sweepCovers(drop, &tc.record), tc.wantDrop, "drop")

@@ -1,5 +1,7 @@
 package usersql
 
+import "strings"
+
 // UpdatedTables returns the table of each UPDATE, also in a WITH clause or a MERGE, as the statement spells it.
 func (s *Statement) UpdatedTables() (names []string) {
 	for i, t := range s.Tokens {
@@ -15,11 +17,12 @@ func (s *Statement) UpdatedTables() (names []string) {
 			continue
 		}
 
-		name := s.At(next).Text
+		var name strings.Builder
+		name.WriteString(s.At(next).Text)
 		for ; s.At(next + 1).Is("."); next += 2 {
-			name += "." + s.At(next+2).Text
+			name.WriteString("." + s.At(next+2).Text)
 		}
-		names = append(names, name)
+		names = append(names, name.String())
 	}
 	return names
 }

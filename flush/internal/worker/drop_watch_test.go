@@ -35,7 +35,7 @@ func newDroppingSession(env *flushtest.Env) *flush.Session {
 // sendForPosts sends a command for each of the posts 1 to 60, with # replaced by the ID.
 func sendForPosts(env *flushtest.Env, command string) {
 	env.DoMany(60, func(i int) (args []any) {
-		for _, arg := range strings.Fields(command) {
+		for arg := range strings.FieldsSeq(command) {
 			args = append(args, strings.ReplaceAll(arg, "#", strconv.Itoa(i+1)))
 		}
 		return args

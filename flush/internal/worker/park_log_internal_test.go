@@ -24,7 +24,7 @@ func TestParkLogOmitsRepeats(t *testing.T) {
 
 		// park returns the number of lines that have been logged so far.
 		park := func(key, reason string) int {
-			log.add(j, &batch.Parking{Mark: ledger.Mark{Key: key}, Cause: ledger.Cause{Reason: reason}})
+			log.add(j, &batch.Parking{Mark: ledger.Mark{Key: key}, Reason: reason})
 			return strings.Count(out.String(), "\n")
 		}
 

@@ -170,7 +170,7 @@ func (l *Ledger) Update(locks []lockkeeper.Queue, started, now time.Time, afterO
 
 	for name, before := range l.seen {
 		if seen[name] == nil {
-			events = append(events, compareHolds(before.holds, nil, &lockkeeper.Queue{State: lockkeeper.State{Name: name}}, now, afterOutage)...)
+			events = append(events, compareHolds(before.holds, nil, &lockkeeper.Queue{Name: name}, now, afterOutage)...)
 		}
 	}
 

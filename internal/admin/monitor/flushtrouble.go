@@ -58,8 +58,7 @@ func DescribeRefusal(err error) string {
 
 // ListChoicesOfRefusal returns the recovery options for flush.ErrOtherDatabase, before any worker has reported it.
 func (s *Flush) ListChoicesOfRefusal(err error) []Choice {
-	var other *flushstate.OtherDatabaseError
-	if errors.As(err, &other) {
+	if other, ok := errors.AsType[*flushstate.OtherDatabaseError](err); ok {
 		return s.listChoicesOfDatabase(other.PossibleTrial())
 	}
 

@@ -217,7 +217,7 @@ func (f *jobFilter) matchingJobs(s *monitor.Schedule) (jobs []*jobRow) {
 		}
 
 		if f.matches(j.FullName(), u) {
-			jobs = append(jobs, &jobRow{row: row{ID: "job-" + j.FullName(), urgency: u}, ScheduledJob: j})
+			jobs = append(jobs, &jobRow{ID: "job-" + j.FullName(), urgency: u, ScheduledJob: j})
 		}
 	}
 
@@ -268,7 +268,7 @@ func (f *jobFilter) flushJobs(o *monitor.Overview) flushTable {
 		}
 
 		if f.matches(j.Job, byJob[j.Job]) {
-			jobs = append(jobs, &flushRow{row: row{ID: "flush-" + j.Job, urgency: byJob[j.Job]}, Flush: j})
+			jobs = append(jobs, &flushRow{ID: "flush-" + j.Job, urgency: byJob[j.Job], Flush: j})
 		}
 	}
 

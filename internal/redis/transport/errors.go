@@ -25,8 +25,7 @@ func IsCutOff(err error) bool { return errors.Is(err, errCutOff) }
 // ShowsFailure reports whether err is stronger evidence of a failure than a timeout: an error reply, a failed dial, or
 // a known outage that kept the adapter from sending the request.
 func ShowsFailure(err error) bool {
-	var unsent *breaker.UnsentError
-	if errors.As(err, &unsent) {
+	if unsent, ok := errors.AsType[*breaker.UnsentError](err); ok {
 		return unsent.Failure != nil
 	}
 

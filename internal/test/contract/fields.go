@@ -86,8 +86,8 @@ type field struct {
 // a field with the same name: https://pkg.go.dev/encoding/json#Marshal
 func fieldsOf(t reflect.Type) map[string]field {
 	fields := make(map[string]field)
-	for i := range t.NumField() {
-		f := t.Field(i)
+	for f := range t.Fields() {
+		f := f
 		tag := f.Tag.Get("json")
 		name, _, _ := strings.Cut(tag, ",")
 		typ := f.Type

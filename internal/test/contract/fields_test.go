@@ -36,7 +36,7 @@ func TestLinesFollowTheJSONEncoding(t *testing.T) {
 func TestTextMarshalerIsListedAsString(t *testing.T) {
 	type record struct {
 		Optional netip.Addr `json:"optional,omitzero"`
-		Present  netip.Addr `json:"present,omitempty"`
+		Present  netip.Addr `json:"present"`
 	}
 
 	lines := JSON[record]("R")

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -33,18 +34,19 @@ func StartTwemproxy(tb testing.TB, byTags bool, servers ...*Server) (addr string
 	}
 
 	addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(tb)))
-	config := "test:\n  listen: " + addr + "\n  redis: true\n  hash: md5\n"
+	var config strings.Builder
+	config.WriteString("test:\n  listen: " + addr + "\n  redis: true\n  hash: md5\n")
 	if byTags {
-		config += "  hash_tag: \"{}\"\n"
+		config.WriteString("  hash_tag: \"{}\"\n")
 	}
 
-	config += "  servers:\n"
+	config.WriteString("  servers:\n")
 	for i, server := range servers {
-		config += fmt.Sprintf("   - %s:1 server%d\n", server.Addr(), i) // with names, the ports don't decide where a key is
+		config.WriteString(fmt.Sprintf("   - %s:1 server%d\n", server.Addr(), i)) // with names, the ports don't decide where a key is
 	}
 
 	file := filepath.Join(tb.TempDir(), "twemproxy.yml")
-	require.NoError(tb, os.WriteFile(file, []byte(config), 0o600))
+	require.NoError(tb, os.WriteFile(file, []byte(config.String()), 0o600))
 
 	cmd := exec.Command(program, "-c", file, "-a", "127.0.0.1", "-s", strconv.Itoa(freePort(tb)))
 	DieWithParent(cmd)

@@ -41,7 +41,7 @@ func checkSizeLimits(sources []source) (violations []string) {
 func checkDirectoryNames(sources []source) (violations []string) {
 	seen := map[string]bool{}
 	for _, s := range sources {
-		for _, part := range strings.Split(s.dir(), "/") {
+		for part := range strings.SplitSeq(s.dir(), "/") {
 			if slices.Contains(vagueNames, part) && !seen[s.dir()] {
 				seen[s.dir()] = true
 				violations = append(violations, s.violation(s.file.Package,

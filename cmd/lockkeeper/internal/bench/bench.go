@@ -73,8 +73,7 @@ func (e *PermissionError) Error() string {
 		return lacks
 	}
 
-	var reply *lockkeeper.ReplyError
-	if errors.As(e.Err, &reply) {
+	if reply, ok := errors.AsType[*lockkeeper.ReplyError](e.Err); ok {
 		return reply.Error() + "; " + lacks
 	}
 
@@ -283,10 +282,8 @@ func (b *bench) announce() {
 
 func (b *bench) note(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	for _, existing := range b.out.Notes {
-		if existing == text {
-			return
-		}
+	if slices.Contains(b.out.Notes, text) {
+		return
 	}
 
 	b.out.Notes = append(b.out.Notes, text)

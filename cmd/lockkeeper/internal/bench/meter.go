@@ -83,8 +83,7 @@ func (m *meter) recordFailure(err error, now time.Time) {
 // isOutage reports whether err indicates a server or network problem. That excludes unknown scripts, and missing
 // permissions, which the lock client reports itself.
 func isOutage(err error) bool {
-	var reply *lockkeeper.ReplyError
-	if errors.As(err, &reply) {
+	if reply, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		return !script.IsScriptUnknown(reply.Message) && reply.Transient()
 	}
 

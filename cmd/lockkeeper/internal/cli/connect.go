@@ -259,8 +259,7 @@ func (s *Server) Primaries(ctx context.Context) ([]*redis.Client, error) {
 		nodes = append(nodes, node)
 		return nil
 	})
-	var reply redis.Error
-	if errors.As(err, &reply) {
+	if reply, ok := errors.AsType[redis.Error](err); ok {
 		err = lockkeeper.NewReplyError(reply.Error())
 	}
 

@@ -227,8 +227,7 @@ func (s *Server) replyAdvice(reply *lockkeeper.ReplyError) string {
 
 // NetworkError returns the network error inside an error, or the error itself.
 func NetworkError(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op
 	}
 

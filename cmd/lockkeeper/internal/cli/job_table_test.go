@@ -55,7 +55,7 @@ sync    paused   not yet
   status  can't run`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := Report{Layout: Layout{Width: tt.width}}
+			r := Report{Width: tt.width}
 
 			r.AddScheduledJobs(monitor.JobColumns(), jobs)
 
@@ -66,7 +66,7 @@ sync    paused   not yet
 
 func TestRecordsHaveTheStatus(t *testing.T) {
 	job := JobRow{Cells: []string{strings.Repeat("x", 70), "paused", "-", "-", "not yet"}, Status: monitor.Status{Word: "failing"}}
-	r := Report{Layout: Layout{Width: 80}}
+	r := Report{Width: 80}
 
 	r.AddScheduledJobs(monitor.JobColumns(), []JobRow{job})
 

@@ -28,7 +28,7 @@ func TestRecapListsOrCountsEveryProblem(t *testing.T) {
 		{name: "only the count", height: 2, want: "and 3 more problems; see above"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := Report{Layout: Layout{Width: 30, Height: tt.height}}
+			r := Report{Width: 30, Height: tt.height}
 
 			lines := r.recap(states, "nightly")
 
@@ -75,7 +75,7 @@ func TestRecapOmitsProblemsThatVisibleRowsShow(t *testing.T) {
 				status := monitor.Status{State: monitor.StateJobPaused, Word: "paused"}
 				jobs = append(jobs, JobRow{Cells: []string{name, "paused", "-", "-", "not yet"}, Status: status, Job: name})
 			}
-			r := Report{Layout: Layout{Width: 80, Height: 9}} // j2 to j9, and the prompt
+			r := Report{Width: 80, Height: 9} // j2 to j9, and the prompt
 			r.AddScheduledJobs(monitor.JobColumns(), jobs)
 
 			lines := r.recap(tt.states, "nightly")

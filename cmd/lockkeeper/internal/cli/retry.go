@@ -59,8 +59,7 @@ func (r *Retrier) IsRecovering() bool {
 
 // IsTransient reports whether an error from Server.Explain may resolve without intervention.
 func IsTransient(err error) bool {
-	var reply *lockkeeper.ReplyError
-	if errors.As(err, &reply) {
+	if reply, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		return reply.Transient()
 	}
 

@@ -61,15 +61,16 @@ func parseTimeOfDay(text string) (time.Time, bool) {
 
 // suggestDailyCron rejects an at setting without a date, whose author most likely wants a recurring job.
 func (r *reader) suggestDailyCron(clock time.Time, o map[string]entry) {
-	replaced := `"at"`
+	var replaced strings.Builder
+	replaced.WriteString(`"at"`)
 	for _, name := range []string{"every", "cron"} {
 		if _, isSet := o[name]; isSet {
-			replaced += ` and "` + name + `"`
+			replaced.WriteString(` and "` + name + `"`)
 		}
 	}
 
 	r.fail(o["at"].value, `at: runs a job only once, and needs a date; to run it daily, replace %s with cron: "%d %d * * *"`,
-		replaced, clock.Minute(), clock.Hour())
+		replaced.String(), clock.Minute(), clock.Hour())
 }
 
 // instant reads a time that ends in an offset or "UTC", or a local time in zone, which may be nil. Seconds are optional.

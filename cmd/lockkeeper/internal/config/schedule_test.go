@@ -32,26 +32,20 @@ func TestParseScheduleReadsFullConfig(t *testing.T) {
 	require.NoError(t, err)
 	want := &Schedule{File: "full.yaml", Name: "nightly", TTL: 5 * time.Second, History: 30, Jobs: []Command{
 		{
-			Job: schedule.Job{
-				Name: "report", When: schedule.Cron("30 2 * * MON-FRI", berlin), CatchUp: schedule.CatchUpNone,
-				Timeout: 30 * time.Minute, MaxHold: time.Hour, MinHold: time.Minute, Jitter: 10 * time.Second,
-			},
+			Name: "report", When: schedule.Cron("30 2 * * MON-FRI", berlin), CatchUp: schedule.CatchUpNone,
+			Timeout: 30 * time.Minute, MaxHold: time.Hour, MinHold: time.Minute, Jitter: 10 * time.Second,
 			Args: []string{"/usr/bin/report", "--all", "007", "--all", ""},
 			Env:  []string{"TO=boss", "N=010", "EMPTY="}, Dir: "/srv",
 			Grace: time.Minute, Location: berlin,
 		},
 		{
-			Job: schedule.Job{
-				Name: "sync", When: schedule.Every(5 * time.Minute), Leader: true,
-				Timeout: 4*time.Minute - 11*time.Second, MaxHold: 4 * time.Minute,
-			},
+			Name: "sync", When: schedule.Every(5 * time.Minute), Leader: true,
+			Timeout: 4*time.Minute - 11*time.Second, MaxHold: 4 * time.Minute,
 			Args: []string{"sh", "-c", "date\nrsync -a a/ b/\n"}, Grace: 10 * time.Second, Location: berlin,
 		},
 		{
-			Job: schedule.Job{
-				Name: "tokyo", When: schedule.Cron("@daily", tokyo),
-				Timeout: time.Minute, MaxHold: 100 * time.Second, Retries: 3, RetryPause: time.Minute,
-			},
+			Name: "tokyo", When: schedule.Cron("@daily", tokyo),
+			Timeout: time.Minute, MaxHold: 100 * time.Second, Retries: 3, RetryPause: time.Minute,
 			Args: []string{"true"}, Grace: 10 * time.Second, Location: tokyo,
 			OnFailure: []string{"mail", "-s", "no moon", "ann"},
 			Ping:      &url.URL{Scheme: "https", Host: "hc-ping.com", Path: "/5bf66975"},

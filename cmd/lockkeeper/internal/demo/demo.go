@@ -122,8 +122,7 @@ func (e *environment) connectRedis(ctx context.Context) (err error) {
 	defer cancel()
 
 	err = e.ping(requestCtx)
-	var reply redis.Error
-	if errors.As(err, &reply) {
+	if reply, ok := errors.AsType[redis.Error](err); ok {
 		err = lockkeeper.NewReplyError(reply.Error())
 	}
 

@@ -28,7 +28,7 @@ second. To wait until the changes are written, use flush drain.`,
 // operations returns the flush operations that the CLI shares with the dashboard.
 func (c *console) operations() *operate.Flush {
 	return &operate.Flush{
-		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
+		Engine: c.engine, Locks: c.Locks, Command: c.Command, Explain: c.explain,
 		Job: c.Job, Inspect: c.status, NamesOf: c.NamesOf, IsObserver: c.isByName,
 	}
 }

@@ -55,8 +55,7 @@ func (m *serverCheck) check(ctx context.Context) error {
 			return cli.Unavailable(urlErr)
 		}
 
-		var refusal redis.Error
-		if errors.As(err, &refusal) {
+		if _, ok := errors.AsType[redis.Error](err); ok {
 			m.done = true
 			m.warn(unknownPolicyWarning, "error", err)
 		}

@@ -29,11 +29,11 @@ type testStatus struct {
 func healthy() *testStatus {
 	holder := lockkeeper.Holder{Label: "web-2/77", Since: clitest.Now.Add(-3*time.Hour - 4*time.Minute)}
 	return &testStatus{
-		Status: flush.Status{Epoch: 7, Config: "c1", Members: []flush.Member{
+		Epoch: 7, Config: "c1", Members: []flush.Member{
 			{ID: "A", Label: "web-2/77", Epoch: 7, Ready: true, Config: "c1",
 				LastPass: clitest.Now.Add(-400 * time.Millisecond), Total: flush.Stats{Keys: 1234}},
 			{ID: "B", Label: "web-1/12", Ready: true, Config: "c1"},
-		}},
+		},
 		lock: lockkeeper.State{Held: true, Left: 1900 * time.Millisecond, Holder: holder},
 	}
 }

@@ -140,7 +140,7 @@ func sharedLock(name string, slots int, labels ...string) lockkeeper.Queue {
 	group.Label = "several holders"
 	group.Group = max(1, len(labels))
 
-	q := lockkeeper.Queue{At: clitest.Now, State: lockkeeper.State{Name: name, Held: true, Left: ttl, Holder: group}}
+	q := lockkeeper.Queue{At: clitest.Now, Name: name, Held: true, Left: ttl, Holder: group}
 	for slot, label := range labels {
 		if label != "" {
 			hold := lockkeeper.Hold{Holder: holder(label, slot+1, time.Duration(slot+1)*time.Minute), Left: ttl}

@@ -80,8 +80,7 @@ func completeLock(a *cli.App) cli.Completer {
 // explain converts a Redis error to a user-facing one, naming any missing key permissions.
 func (c *console) explain(ctx context.Context, err error) error {
 	var reply *lockkeeper.ReplyError
-	var what *lockkeeper.UnavailableError
-	if errors.As(err, &what) {
+	if what, ok := errors.AsType[*lockkeeper.UnavailableError](err); ok {
 		err = what.Err // the user already knows which operation failed
 	}
 

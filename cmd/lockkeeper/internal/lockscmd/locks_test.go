@@ -547,7 +547,7 @@ func TestQueueLines(t *testing.T) {
 	}
 
 	var b strings.Builder
-	for _, q := range append(locks[:3], lockkeeper.Queue{State: lockkeeper.State{Name: "free"}}) {
+	for _, q := range append(locks[:3], lockkeeper.Queue{Name: "free"}) {
 		fmt.Fprintln(&b, strings.Join(queueLines(cli.Layout{}, &q, 100), "\n")+"\n")
 	}
 

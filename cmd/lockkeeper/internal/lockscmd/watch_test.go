@@ -40,7 +40,7 @@ func TestLedgerReportsChangesBetweenPolls(t *testing.T) {
 	var free poll
 	held := func(owner string, left time.Duration) poll {
 		holder := lockkeeper.Holder{Owner: owner, Fence: 5, Label: owner}
-		return poll{{State: lockkeeper.State{Name: "a", Held: true, Left: left, Holder: holder}}}
+		return poll{{Name: "a", Held: true, Left: left, Holder: holder}}
 	}
 	const s = time.Second
 
@@ -100,7 +100,7 @@ func TestWatchReportsExpiryAfterSlowPoll(t *testing.T) {
 	t.Parallel()
 	at := func(ms int64) time.Time { return time.UnixMilli(ms) }
 	held := func(left time.Duration) []lockkeeper.Queue {
-		return []lockkeeper.Queue{{State: lockkeeper.State{Name: "a", Held: true, Left: left}}}
+		return []lockkeeper.Queue{{Name: "a", Held: true, Left: left}}
 	}
 
 	var w monitor.Watch

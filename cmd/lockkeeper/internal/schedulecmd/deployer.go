@@ -99,8 +99,7 @@ var errInvalidJobs = errors.New("invalid jobs")
 
 // isPermanent reports whether an error of sync needs an operator.
 func isPermanent(err error) bool {
-	var reply *lockkeeper.ReplyError
-	if errors.As(err, &reply) {
+	if reply, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		return !reply.Transient()
 	}
 

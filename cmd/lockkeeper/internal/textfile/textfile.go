@@ -122,8 +122,7 @@ func open(name string, read func(*os.File) ([]byte, error)) ([]byte, error) {
 
 // cause strips the file name from an error, because callers add it along with the flag name.
 func cause(err error) error {
-	var path *fs.PathError
-	if errors.As(err, &path) {
+	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		return path.Err
 	}
 
