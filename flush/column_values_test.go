@@ -269,9 +269,6 @@ func TestDefaultNowIsTimeOfConversion(t *testing.T) {
 	})
 }
 
-//go:fix inline
-func pointerTo[T any](v T) *T { return new(v) }
-
 // valuesOf returns the cells after the key, for a mapping whose key has one part.
 func valuesOf(m *rows.Mapper, v *rows.Value) ([]any, *rows.BadValue) {
 	row := make([]any, m.Width())

@@ -51,7 +51,6 @@ func delegateOf(wrapper redis.Cmdable) redis.Cmdable {
 	isAutoPipeliner := ownerType == reflect.TypeFor[redis.AutoPipeliner]()
 	var delegates []redis.Cmdable
 	for field := range ownerType.Fields() {
-		field := field
 		mayDelegate := field.Anonymous || isAutoPipeliner && field.Name == "pipeliner"
 		if !mayDelegate {
 			continue

@@ -119,8 +119,7 @@ func (w *writer) write(ctx context.Context, o operation) error {
 	defer cancel()
 
 	err := w.send(ctx, o)
-	var reply *lockkeeper.ReplyError
-	if errors.As(err, &reply) && reply.Code == "WRONGTYPE" {
+	if reply, ok := errors.AsType[*lockkeeper.ReplyError](err); ok && reply.Code == "WRONGTYPE" {
 		panic(fmt.Sprintf("flushchaos: %s %s: %v", o.command, o.key, err)) // each key has one type only
 	}
 

@@ -38,11 +38,8 @@ func (p *plan) versionArgs(version int64) []any {
 // for mapped column i, and versionSQL is the one for VersionColumn. Key columns are not assigned.
 func (p *plan) assignments(versionSQL string, valueSQL func(i int) string) string {
 	keyWidth := len(p.table.Key)
-	mappedWidth := min(
-		// excludes any unmapped auto-increment columns at the plan's end
-		len(p.columns),
-		// the plan omits columns whose values are absent
-		keyWidth+len(p.table.Columns))
+	// The plan omits columns whose values are absent, and may end with unmapped auto-increment columns.
+	mappedWidth := min(keyWidth+len(p.table.Columns), len(p.columns))
 
 	var terms []string
 	for i := keyWidth; i < mappedWidth; i++ {

@@ -63,8 +63,7 @@ func DialError(err error) *net.OpError {
 		return nil // avoid the allocation of errors.As on the hot path
 	}
 
-	var dial *net.OpError
-	if errors.As(err, &dial) && dial.Op == "dial" {
+	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return dial
 	}
 

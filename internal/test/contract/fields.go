@@ -87,7 +87,6 @@ type field struct {
 func fieldsOf(t reflect.Type) map[string]field {
 	fields := make(map[string]field)
 	for f := range t.Fields() {
-		f := f
 		tag := f.Tag.Get("json")
 		name, _, _ := strings.Cut(tag, ",")
 		typ := f.Type

@@ -42,7 +42,7 @@ func StartTwemproxy(tb testing.TB, byTags bool, servers ...*Server) (addr string
 
 	config.WriteString("  servers:\n")
 	for i, server := range servers {
-		config.WriteString(fmt.Sprintf("   - %s:1 server%d\n", server.Addr(), i)) // with names, the ports don't decide where a key is
+		fmt.Fprintf(&config, "   - %s:1 server%d\n", server.Addr(), i) // with names, the ports don't decide where a key is
 	}
 
 	file := filepath.Join(tb.TempDir(), "twemproxy.yml")

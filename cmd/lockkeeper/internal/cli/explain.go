@@ -157,8 +157,7 @@ func (s *Server) respondsWithoutTLS(command string) bool {
 // With TLS 1.3, the server sends that alert after the client has finished its handshake, and then disconnects. A later
 // write fails without revealing the alert, so in that case we reconnect and only read.
 func (s *Server) requiresClientCert(err error) bool {
-	var failed *net.OpError
-	if errors.As(err, &failed) && failed.Op == "write" && !failed.Timeout() {
+	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "write" && !failed.Timeout() {
 		conn, dialErr := s.dialer()(context.Background(), "tcp", s.server.Addr)
 		if dialErr != nil {
 			return false

@@ -28,7 +28,6 @@ func TestParseReadsFullConfig(t *testing.T) {
 	got, err := Parse(data, "full.yaml")
 	require.NoError(t, err)
 
-	text := func(s string) *string { return &s }
 	want := &File{
 		Name: "full.yaml", Job: "players", Database: "sqlite:players.db",
 		Interval: 250 * time.Millisecond, TTL: 90 * time.Second, Batch: 1000, MaxParked: 0.025,
@@ -41,10 +40,10 @@ func TestParseReadsFullConfig(t *testing.T) {
 					{Name: "zeta", Type: flush.Text},
 					{Name: "alpha", Type: flush.Int64, Field: "points", Required: true},
 					{Name: "mid", Type: flush.JSON, Nulls: []string{"", "null", "0"}},
-					{Name: "price", Type: flush.Decimal(12, 2), Round: true, Default: text("1.50"), Empty: flush.EmptyNull},
+					{Name: "price", Type: flush.Decimal(12, 2), Round: true, Default: new("1.50"), Empty: flush.EmptyNull},
 					{Name: "cost", Type: flush.Decimal(38, 0), Empty: flush.EmptyValue},
-					{Name: "note", Type: flush.Text, Replace: true, Empty: flush.EmptyPark, Default: text("")},
-					{Name: "tag", Type: flush.Text, Default: text("007")},
+					{Name: "note", Type: flush.Text, Replace: true, Empty: flush.EmptyPark, Default: new("")},
+					{Name: "tag", Type: flush.Text, Default: new("007")},
 					{Name: "seen", Type: "timestamp(ms)"},
 					{Name: "when", Type: flush.Timestamp, Field: "at"},
 				},

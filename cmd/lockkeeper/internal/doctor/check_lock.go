@@ -89,8 +89,7 @@ func tryPause(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) 
 
 	return runTrial(ctx, conn, cfg, "lock", func(ctx context.Context, lock *lockkeeper.Lock) (string, error) {
 		_, err := lock.Try(ctx)
-		var held *lockkeeper.HeldError
-		if errors.As(err, &held) && held.Paused {
+		if held, ok := errors.AsType[*lockkeeper.HeldError](err); ok && held.Paused {
 			err = nil
 		}
 
