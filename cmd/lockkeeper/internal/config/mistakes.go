@@ -21,7 +21,7 @@ var misread = []mistake{
 	{regexp.MustCompile(`^"[-\s]*\w+:.*""|^\s*\w+:[,;\t]+$|^\w+;.*;$`), "this line looks like a CSV export; remove the extra quotes and commas in a text editor"},
 	{regexp.MustCompile(`^\s*([–—−])\s`), "$1 is a typographic dash; use - instead"},
 	{regexp.MustCompile(`^[-\s]*[` + noBreakSpaces + `]|^[-\s]*[\w"']+:[` + noBreakSpaces + `]`), "unexpected non-breaking space; replace it with a regular space"},
-	{regexp.MustCompile(`^[-\s{]*["']?([a-z_]+)["']?:[^\s/:]`), "$1: a space is missing after the colon"},
+	{regexp.MustCompile(`^[-\s{]*["']?([a-z_]+)["']?:[^\s/:]`), "$1: " + missingSpace},
 	{regexp.MustCompile(`^[-\s{]*[` + curlyQuotes + `]`), "unexpected curly quote; use \" instead"},
 	fullWidthColon,
 }
@@ -32,6 +32,11 @@ var fullWidthColon = mistake{
 	regexp.MustCompile(`^(?:[-\s]*|(?:[^#"']|"[^"]*"|'[^']*')*[{,]\s*)(?:[\pL\w]+|"[^"]*"|'[^']*')\s*：`),
 	"unexpected full-width colon (：); use an ASCII colon and a space instead",
 }
+
+const missingSpace = "a space is missing after the colon"
+
+// unquoted matches the start of a line, up to a position outside quotes and comments.
+const unquoted = `^(?:[^#"']|"[^"]*"|'[^']*')*`
 
 // bareOperator matches a list up to an unquoted item that begins with a shell operator, as in [date, >, log].
 const bareOperator = `\s+\[(?:[^\]"']|"[^"]*"|'[^']*')*?,\s*(>>?|\|\|?|&&)`
@@ -44,9 +49,16 @@ var unreadable = []mistake{
 	{regexp.MustCompile(`\brun:` + bareOperator), `run: $1 needs a shell; replace "run" with "shell", and write the command as one string`},
 	{regexp.MustCompile(`\bon_failure:` + bareOperator), `on_failure: $1 needs a shell; write [sh, -c, "COMMAND"]`},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+[*&!@` + "`" + `]`), "$1: a value that begins with * & ! @ or ` must be quoted"},
+	{regexp.MustCompile(unquoted + `(?:[\[,]|:\s)\s*(-)\s*[,\]}]`), `a single $1 must be quoted: "$1"`},
+	{regexp.MustCompile(`^[-\s]*\w+:\s+([-?])\s*$`), `a single $1 must be quoted: "$1"`},
+	{regexp.MustCompile(`^\s*(?:-|\w+:)\s+([%,\]}])`), "a value that begins with $1 must be quoted"},
+	{regexp.MustCompile(unquoted + `[{,]\s*\w+:[\[{]`), missingSpace},
+	{regexp.MustCompile(`^[^#]*\x{FFFD}`), "invalid UTF-8; save the file as UTF-8"},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+(?:(\{)[^}]*\}|(\[)[^\[\]]*\])\s*[^\s#]`), "$1: a value that begins with $2$3 must be quoted"},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+("[^"]*"|'[^']*')\s*[^\s#]`), "$1: unexpected text after the closing quote; quote the whole value, or put it in a block under \"$1: |\""},
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+[^\s"'#\[{|>].*:(\s|$)`), "$1: a value with a colon and a space must be quoted"},
+	{regexp.MustCompile(`^\s+-\S.*:\s`), "a value with a colon and a space must be quoted, or be a block that begins with >-"},
+	{regexp.MustCompile(unquoted + `[{,]\s*(\w+):\s+[^\s"'\[{,}][^,}]*:[\s,}]`), "$1: a value with a colon must be quoted"},
 }
 
 // syntaxErrors maps the parser's messages to clearer ones.
@@ -57,6 +69,10 @@ var syntaxErrors = []struct {
 	{"unknown anchor", "a value that begins with * must be quoted", false}, // the parser would quote the value
 	{"unknown escape character", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
 	{"hex", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
+	{"invalid Unicode character escape", `invalid \u escape; write the character itself, or \U and its eight digits`, false},
+	{"cannot start any token", "a value that begins with this character must be quoted", false},
+	{"comment without preceding whitespace", "a space is missing before the #", false},
+	{"tab character", "YAML can't be indented with tabs; use spaces", false},
 	{"unexpected end of stream", "missing closing quote", true},
 	{"expected ',' or ']'", "missing closing ]", true},
 	{"expected ',' or '}'", "missing closing }", true},
@@ -103,16 +119,14 @@ func (r *reader) failWithHint(at *node, format string, args ...any) {
 }
 
 // syntax records a YAML syntax error.
-func (r *reader) syntax(err error, strict *transcript) {
-	var e *yaml.LoadError
-	if !errors.As(err, &e) {
+func (r *reader) syntax(err error) {
+	e, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok {
 		r.failAt(1, 1, "invalid YAML")
 		return
 	}
 
 	place, context := e.Mark, e.ContextMark
-	place.Line, place.Column = strict.findOrigin(place.Line, place.Column)
-	context.Line, context.Column = strict.findOrigin(context.Line, context.Column)
 	if context.Line == 0 || strings.HasPrefix(e.ContextMsg, "while parsing a block") { // the block may start much earlier
 		context = place
 	}
@@ -152,7 +166,7 @@ func (r *reader) syntax(err error, strict *transcript) {
 // previousLine returns the last line before the given one that is neither blank nor a comment, or 0.
 func (r *reader) previousLine(line int) int {
 	for previous := min(line-1, len(r.lines)); previous > 0; previous-- {
-		if content := r.lines[previous-1]; gapLength(content) < len(content) {
+		if content := strings.TrimLeft(r.lines[previous-1], " \t"); content != "" && content[0] != '#' {
 			return previous
 		}
 	}

@@ -60,8 +60,8 @@ func TestParseScheduleExplainsCommonMistakes(t *testing.T) {
 			want: "7:4: unexpected content; check the indentation of this line"},
 		{text: job + "    every: 5m # \xFC\n    dir: \"a: # \xFC\"", want: "7:16: invalid UTF-8 byte 0xFC"},
 		{text: job + "    every: 5m\n    dir: |\n      # \xFC", want: "8:9: invalid UTF-8 byte 0xFC"},
-		{text: job + "    every: 5m\n    env: {A:-,\n      B:%d:, A:c}",
-			want: `8:14: duplicate key "A", first set on line 7`},
+		{text: job + "    every: 5m\n    env: {A: a,\n      B: b, A: c}",
+			want: `8:13: duplicate key "A", first set on line 7`},
 		{text: job + "    every: 5m\n    env: {A: b\n      C: d}", want: "7:10: missing closing }"},
 		{text: job + "    every: 5m\n    on_failure: [\n      - a\n      - b]", want: "8:7: "},
 		{text: job + "    every: 5m\n    on_failure: [“mail”, ann]", want: "7:18: YAML doesn't treat “ as a quote"},
@@ -90,7 +90,7 @@ func TestParseScheduleExplainsCommonMistakes(t *testing.T) {
 		job + "    every: 5m\n    dir: 08",
 		job + "    every: 5m\n    dir: 12e4",
 		"---\n" + job + "    every: 5m\n---\n",
-		job + "    every: 5m\n    env: {FORMAT: %Y-%m, DAY: 2026-12-01, URL: http://a:80/?b=c}",
+		job + "    every: 5m\n    env: {FORMAT: +%Y-%m, DAY: 2026-12-01, URL: http://a:80/?b=c}",
 	} {
 		_, err := ParseSchedule([]byte(text), "x")
 		assert.NoError(t, err, text)

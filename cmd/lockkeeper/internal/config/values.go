@@ -144,6 +144,8 @@ func literalOf(n *node) (string, error) {
 		return n.Value, nil
 	case isNothing:
 		return "", errors.New("expected a string, got null; quote the value or remove it")
+	case isObject: // such as {id}, or host: in a list
+		return "", fmt.Errorf("expected a string, got %s; put the value in quotes", f)
 	default:
 		return "", fmt.Errorf("expected a string, got %s", f)
 	}

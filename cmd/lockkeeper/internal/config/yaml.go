@@ -39,15 +39,14 @@ func (r *reader) parse(text []byte) *node {
 	}
 
 	r.lines = strings.Split(string(text), "\n")
-	strict := rewriteAsStrict(string(text))
-	if e := textfile.CheckEncoding(strict.text); e != nil { // comments may have any encoding
-		line, column := strict.findOrigin(e.Line, e.Column)
-		r.failAt(line, column, e.Message)
+	masked := maskCharacters(string(text))
+	if e := textfile.CheckEncoding(masked); e != nil {
+		r.failAt(e.Line, e.Column, e.Message)
 		return nil
 	}
 
 	// Allow duplicate keys here, so that they are reported later along with the other errors.
-	loader, err := yaml.NewLoader(bytes.NewReader(strict.text), yaml.WithUniqueKeys(false),
+	loader, err := yaml.NewLoader(bytes.NewReader(masked), yaml.WithUniqueKeys(false),
 		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthFunc(checkDepth))))
 
 	var body *node
@@ -57,7 +56,6 @@ func (r *reader) parse(text []byte) *node {
 			continue
 		}
 
-		strict.restoreTree(&document)
 		switch root := document.Content[0]; {
 		case formOf(root) == isNothing:
 		case body != nil:
@@ -69,12 +67,17 @@ func (r *reader) parse(text []byte) *node {
 	}
 
 	if !errors.Is(err, io.EOF) {
-		r.syntax(err, strict)
+		r.syntax(err)
 		return nil
 	}
 
 	if body == nil {
 		r.fail(nil, "the file is empty")
+		return nil
+	}
+
+	if scalar := findMasked(body); scalar != nil {
+		r.failAtMasked(scalar)
 		return nil
 	}
 
@@ -117,6 +120,12 @@ func (r *reader) entries(n *node, what string) []entry {
 		_, swallowed, hasFullWidthColon := strings.Cut(name, "：")
 		if hasFullWidthColon && key.Style == 0 && (formOf(value) == isNothing || strings.Contains(swallowed, "{")) {
 			r.fail(key, "%s", fullWidthColon.hint)
+			continue
+		}
+
+		// Without a space, so does an ASCII colon. The error omits the key, which may now contain a password.
+		if strings.Contains(name, ":") && key.Style == 0 && formOf(value) == isNothing {
+			r.fail(key, "%s", missingSpace)
 			continue
 		}
 
