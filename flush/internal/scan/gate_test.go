@@ -2,6 +2,7 @@ package scan_test
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -178,6 +179,39 @@ func TestGateSendsNoDeniedCommand(t *testing.T) {
 			assert.False(t, j.log.Contains("level=WARN"))
 		})
 	}
+}
+
+// Client output buffers count toward maxmemory: https://redis.io/docs/latest/develop/reference/clients/
+func TestGateNeedsRoomForUnreadMessages(t *testing.T) {
+	skipWithoutGate(t)
+	t.Parallel()
+	assertPollsInstead := func(j *idleJob) {
+		j.WaitFor("the gate gives up", func() bool { return j.log.Contains("maxmemory leaves too little room") })
+		j.requireScore(2)
+		j.WaitFor("no prefix is tracked", func() bool {
+			return strings.Contains(j.Do("INFO", "stats").(string), "tracking_total_prefixes:0")
+		})
+		assert.False(j.T, j.log.Contains("level=WARN"))
+	}
+
+	t.Run("small from the start", func(t *testing.T) {
+		env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Leaderboard())
+		env.Do("CONFIG", "SET", "maxmemory", "60mb")
+
+		assertPollsInstead(startIdleBoard(env, quickInterval))
+	})
+
+	t.Run("fills up during the subscription", func(t *testing.T) {
+		testcost.Long(t, "it waits for the next check of the memory")
+		env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Leaderboard())
+		env.Do("CONFIG", "SET", "maxmemory", "80mb")
+		j := startIdleBoard(env, quickInterval)
+		j.awaitSkip()
+
+		j.Do("SETRANGE", "unrelated", 20<<20, "x")
+
+		assertPollsInstead(j)
+	})
 }
 
 func TestGateOnCluster(t *testing.T) {

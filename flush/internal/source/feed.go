@@ -23,8 +23,8 @@ import (
 // Switching notifications off and on again between two probes goes unnoticed.
 const probeInterval = time.Second
 
-// A Feed subscribes to key changes on every primary, without changing server settings. A stalled worker can't exhaust the
-// server's memory: by default, client-output-buffer-limit closes a subscription with 32 MiB of unread messages.
+// A Feed subscribes to key changes on every primary, without changing server settings. A stalled worker costs the server
+// memory until client-output-buffer-limit closes its subscription, by default at 32 MiB of unread messages.
 type Feed struct {
 	Redis   *Redis
 	Mappers []*rows.Mapper
@@ -86,7 +86,7 @@ func (f *Feed) Run(ctx context.Context) error {
 	}
 	f.OnLive(coverage)
 
-	err = f.watchSlotRanges(ctx, ranges, listeners)
+	err = f.watchServers(ctx, ranges, listeners)
 	cancel(err)
 	return context.Cause(ctx)
 }
@@ -113,8 +113,11 @@ func awaitCoverage(ctx context.Context, live <-chan Coverage, listenerCount int)
 	}, nil
 }
 
-// watchSlotRanges polls the cluster layout until it differs from initial, a request fails or ctx is canceled.
-func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange, listeners []*listener) error {
+// watchServers polls the cluster layout until it differs from initial, a request fails or ctx is canceled. An optional
+// feed also ends when a primary runs short of memory.
+func (f *Feed) watchServers(ctx context.Context, initial []script.SlotRange, listeners []*listener) error {
+	probeKeys := lists.Map(listeners, func(l *listener) string { return l.probeKey })
+	roomCheckedAt := time.Now()
 	for {
 		if err := backoff.Sleep(ctx, probeInterval, nil); err != nil {
 			return err
@@ -126,6 +129,13 @@ func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange, 
 		}
 		if !slices.Equal(current, initial) {
 			return errors.New("hash slots have moved to a different primary")
+		}
+
+		if f.Optional != nil && time.Since(roomCheckedAt) >= roomInterval {
+			if err := checkRoom(ctx, f.Redis, probeKeys); err != nil {
+				return err
+			}
+			roomCheckedAt = time.Now()
 		}
 
 		// A server sends its messages in order, so a probe's follow those of all earlier changes.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
@@ -14,6 +16,15 @@ type Optional struct {
 	Prefixes     []string // of the keys to track
 	MaxPrimaries int      // with more, the probes would cost more than the feed saves
 }
+
+const (
+	// minRoom is the free memory that an optional feed needs. The unread messages of a frozen worker count toward
+	// maxmemory, and by default Redis closes its subscription only when they reach half of this.
+	minRoom = 64 << 20
+
+	// roomInterval is how often a running feed checks that again.
+	roomInterval = 10 * time.Second
+)
 
 var mayTrackScript = loadScript("may_track")
 
@@ -30,6 +41,24 @@ func (o *Optional) check(ctx context.Context, r *Redis, probeKeys []string) erro
 	}
 	if script.Number(reply) != 1 {
 		return errors.New("CLIENT TRACKING is denied, or Redis is older than 7.0")
+	}
+	return checkRoom(ctx, r, probeKeys)
+}
+
+// checkRoom returns an error if a primary has less than minRoom left. A server that hides INFO passes.
+func checkRoom(ctx context.Context, r *Redis, probeKeys []string) error {
+	for _, key := range probeKeys {
+		info, err := r.ReadInfo(ctx, key, "memory")
+		if err != nil {
+			return err
+		}
+
+		fields := flushstate.ParseInfo(info)
+		limit := script.Number(fields["maxmemory"])
+		used := script.Number(fields["used_memory"])
+		if limit > 0 && limit-used < minRoom {
+			return errors.New("maxmemory leaves too little room for unread messages")
+		}
 	}
 	return nil
 }
