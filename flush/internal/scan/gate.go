@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -45,6 +46,11 @@ func canSkipPolls(r *route.Route) bool {
 	default:
 		return r.Mapper.Keys.Literals[0] != "" // an empty prefix would track every key on the server
 	}
+}
+
+// needsExpiredFields reports whether a mapping deletes the row of an expired hash field.
+func needsExpiredFields(r *route.Route) bool {
+	return r.Mapper.KeyType() == rows.Hash && r.FamilyDeletesEntries()
 }
 
 // update changes a mapping's record, if it has one, and has the subscription replaced if necessary.
@@ -120,10 +126,15 @@ func (g *gate) track(ctx context.Context, watched map[*route.Route][]string, wor
 			g.update(r, change)
 		}
 	}
+	hashes := route.Routes(slices.Collect(maps.Keys(watched))).Filter(needsExpiredFields)
 	feed := source.Feed{
-		Redis:    g.runner.Job.Redis,
-		Optional: &source.Optional{Prefixes: slices.Concat(slices.Collect(maps.Values(watched))...), MaxPrimaries: worth},
-		OnKey:    func(key string) { g.recordMessage(watched, key) },
+		Redis: g.runner.Job.Redis,
+		Optional: &source.Optional{
+			Prefixes:           slices.Concat(slices.Collect(maps.Values(watched))...),
+			MaxPrimaries:       worth,
+			NeedsExpiredFields: len(hashes) > 0,
+		},
+		OnKey: func(key string) { g.recordMessage(watched, key) },
 		OnLive: func(source.Coverage) {
 			updateAll(func(p *gatedPoll) { p.changedAt = time.Now() })
 		},
@@ -135,10 +146,18 @@ func (g *gate) track(ctx context.Context, watched map[*route.Route][]string, wor
 
 	err := feed.Run(ctx)
 	updateAll(func(p *gatedPoll) { p.heardUpTo = time.Time{} })
-	if ctx.Err() == nil {
-		g.runner.Job.Log.Debug("idle polls can't be skipped", "error", err)
-		updateAll((*gatedPoll).backOff)
+	if ctx.Err() != nil {
+		return
 	}
+
+	g.runner.Job.Log.Debug("idle polls can't be skipped", "error", err)
+	if errors.Is(err, source.ErrLateExpiredFields) {
+		for _, r := range hashes {
+			g.update(r, (*gatedPoll).exclude) // the other mappings get a new subscription
+		}
+		return
+	}
+	updateAll((*gatedPoll).backOff)
 }
 
 // triggerExpiry accesses the watched keys whose expiry would change rows. Among many keys with a TTL, Redis can take

@@ -64,9 +64,10 @@ type gatedPoll struct {
 	last      pollSummary
 	idlePolls int // consecutive costly polls that have found nothing
 
-	isWatched bool // the next subscription should cover the mapping
-	messages  int  // since the last skipped poll
-	setbacks  int  // subscriptions that have ended since then
+	isExcluded bool // this server doesn't report all of the mapping's changes in time
+	isWatched  bool // the next subscription should cover the mapping
+	messages   int  // since the last skipped poll
+	setbacks   int  // subscriptions that have ended since then
 
 	changedAt time.Time // the latest message about the mapping, or else the start of the subscription
 	heardUpTo time.Time // Redis has reported the changes before this time; zero without a subscription
@@ -75,7 +76,7 @@ type gatedPoll struct {
 func (p *gatedPoll) recordPoll(poll pollSummary) {
 	p.last = poll
 	switch {
-	case poll.worth == 0:
+	case poll.worth == 0, p.isExcluded:
 		p.stopWatching()
 	case !poll.isIdle:
 		p.idlePolls = 0
@@ -98,6 +99,12 @@ func (p *gatedPoll) backOff() {
 	if p.isWatched {
 		p.setbacks++
 	}
+	p.stopWatching()
+}
+
+// exclude stops watching the mapping for good.
+func (p *gatedPoll) exclude() {
+	p.isExcluded = true
 	p.stopWatching()
 }
 

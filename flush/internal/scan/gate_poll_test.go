@@ -49,6 +49,18 @@ func pollUntilWatched(p *gatedPoll) (polls int) {
 	return polls
 }
 
+func TestExcludedMappingIsNotWatchedAgain(t *testing.T) {
+	var p gatedPoll
+	polls := pollUntilWatched(&p)
+
+	p.exclude()
+	for range polls {
+		p.recordPoll(idlePoll())
+	}
+
+	assert.False(t, p.isWatched)
+}
+
 func TestFloodsPostponeTheNextSubscription(t *testing.T) {
 	var p gatedPoll
 	for _, want := range []int{2, 4, 8, 16, 32, 64, 128, 256, 512, 512} {

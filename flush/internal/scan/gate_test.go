@@ -143,6 +143,31 @@ func TestGateNoticesThatAnUnreadKeyHasExpired(t *testing.T) {
 	j.WaitForRows("SELECT count(*) FROM board", "0")
 }
 
+// Valkey 9 removes and reports expired fields only in its active expiry cycle, which DEBUG SET-ACTIVE-EXPIRE stops.
+func TestHashKeepsPollingIfExpiredFieldsAreReportedLate(t *testing.T) {
+	testcost.Long(t, waitsLong)
+	t.Parallel()
+	online := flushtest.Leaderboard()
+	online.Keys = "online"
+	online.Table = "online"
+	online.Source = flush.Hashes
+	online.Missing = flush.Delete
+	online.Columns = []flush.Column{{Name: "points", Type: flush.Int64, Field: "value"}}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Leaderboard(), online)
+	if !expiresFieldsAsKeys(env) {
+		t.Skip("needs Valkey 9")
+	}
+	env.Do("DEBUG", "SET-ACTIVE-EXPIRE", "0") // as if it were busy with many other hashes
+	env.Do("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', KEYS[1], i, 1) end", 1, "online", idleEntries)
+	j := startIdleBoard(env, slowInterval)
+	j.WaitFor("the gate gives up on the hash", func() bool { return j.log.Contains("expired hash field") })
+	j.awaitSkip() // of the sorted set
+
+	j.Do("HPEXPIRE", "online", 1, "FIELDS", 1, 7)
+
+	j.WaitForRows("SELECT count(*) FROM online", fmt.Sprint(idleEntries-1))
+}
+
 func TestGateOpensWhenARecheckIsDue(t *testing.T) {
 	testcost.Long(t, waitsLong)
 	skipWithoutGate(t)

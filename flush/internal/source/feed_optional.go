@@ -15,7 +15,12 @@ import (
 type Optional struct {
 	Prefixes     []string // of the keys to track
 	MaxPrimaries int      // with more, the probes would cost more than the feed saves
+
+	NeedsExpiredFields bool // the feed is useless unless the server promptly reports expired hash fields
 }
+
+// ErrLateExpiredFields means that the server doesn't meet Optional.NeedsExpiredFields.
+var ErrLateExpiredFields = errors.New("the server can take minutes to report an expired hash field")
 
 const (
 	// minRoom is the free memory that an optional feed needs. The unread messages of a frozen worker count toward
@@ -39,8 +44,13 @@ func (o *Optional) check(ctx context.Context, r *Redis, probeKeys []string) erro
 	if err != nil {
 		return err
 	}
-	if script.Number(reply) != 1 {
+
+	const denied, reportsFieldsLate = 0, 2
+	switch answer := script.Number(reply); {
+	case answer == denied:
 		return errors.New("CLIENT TRACKING is denied, or Redis is older than 7.0")
+	case answer == reportsFieldsLate && o.NeedsExpiredFields:
+		return ErrLateExpiredFields
 	}
 	return checkRoom(ctx, r, probeKeys)
 }
