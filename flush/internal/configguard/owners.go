@@ -43,6 +43,10 @@ type ownerSearch struct {
 	hasFinished  bool            // a search has finished
 	isListDenied bool            // the Redis user may not read the announced prefixes
 	isDenied     map[string]bool // by prefix: the Redis user may not read its jobs
+
+	// unrelated is a queue of the prefixes whose jobs shared no keys with this one. They take turns at being reread, so
+	// that the cost of a search doesn't grow with the number of tenants.
+	unrelated []string
 }
 
 // A rival is a job under another prefix that reads some of this job's keys.
@@ -191,6 +195,9 @@ func (o *rival) hasPaused(c ledger.Control) bool {
 func (s *ownerSearch) readRivals(
 	ctx context.Context, c ledger.Control, reg *registry,
 ) (rivals []rival, unread map[string]bool, err error) {
+	if len(s.unrelated) > 0 {
+		s.unrelated = s.unrelated[1:] // it is this one's turn
+	}
 	prefixes, err := s.listPrefixes(ctx, c)
 	unread = maps.Clone(s.isDenied)
 	for _, prefix := range prefixes {
@@ -209,7 +216,8 @@ func (s *ownerSearch) readRivals(
 	return rivals, unread, err
 }
 
-// listPrefixes returns the prefixes that may have an owner. After an error, it omits the announced ones.
+// listPrefixes returns the prefixes to search for an owner. After an error, it omits the announced ones. The default
+// prefix and those of known owners never wait for their turn.
 func (s *ownerSearch) listPrefixes(ctx context.Context, c ledger.Control) (prefixes []string, err error) {
 	if !s.isListDenied {
 		prefixes, err = s.job.Ledger.ReadPrefixes(ctx)
@@ -218,6 +226,7 @@ func (s *ownerSearch) listPrefixes(ctx context.Context, c ledger.Control) (prefi
 		s.isListDenied, err = true, nil
 	}
 
+	prefixes = slices.DeleteFunc(prefixes, func(prefix string) bool { return slices.Contains(s.unrelated, prefix) })
 	prefixes = append(prefixes, lockkeeper.DefaultPrefix)
 	for _, pause := range c.Pauses() {
 		if pause.HasOwner() {
@@ -228,12 +237,16 @@ func (s *ownerSearch) listPrefixes(ctx context.Context, c ledger.Control) (prefi
 	return slices.Compact(prefixes), err
 }
 
-// readPrefix returns the rivals under one prefix that write to another database.
+// readPrefix returns the rivals under one prefix that write to another database, and updates s.unrelated.
 func (s *ownerSearch) readPrefix(ctx context.Context, c ledger.Control, reg *registry, prefix string) ([]rival, error) {
 	texts, err := s.open(prefix, s.job.Name).Ledger.ReadRegistry(ctx)
 	if err != nil {
 		return nil, err
 	}
+
+	// An empty registry proves nothing, because a worker announces its prefix before it registers its job.
+	isUnrelated := len(texts) > 0
+	s.unrelated = slices.DeleteFunc(s.unrelated, func(queued string) bool { return queued == prefix })
 
 	var rivals []rival
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
@@ -241,6 +254,7 @@ func (s *ownerSearch) readPrefix(ctx context.Context, c ledger.Control, reg *reg
 		if !reg.overlaps(theirs.Meanings) {
 			continue
 		}
+		isUnrelated = false
 		status, err := s.open(prefix, name).Ledger.ReadStatus(ctx)
 		if err != nil {
 			return rivals, err
@@ -254,6 +268,10 @@ func (s *ownerSearch) readPrefix(ctx context.Context, c ledger.Control, reg *reg
 			owner := ledger.Owner{Job: name, Prefix: prefix, Database: database}
 			rivals = append(rivals, rival{Owner: owner, meanings: theirs.Meanings, status: status})
 		}
+	}
+
+	if isUnrelated {
+		s.unrelated = append(s.unrelated, prefix)
 	}
 	return rivals, nil
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -251,6 +253,85 @@ func TestIdleJobHoldsItsKeysOnlyWhileItRuns(t *testing.T) {
 	idle.whileRunning(func() { younger.assertYieldsTo(idle) })
 	younger.assertConsumes()
 	younger.assertOwns(idle)
+}
+
+// A registryCounter counts the reads of the tenants' registries.
+type registryCounter struct {
+	flushtest.NoDeadlineConn
+	reads atomic.Int64
+}
+
+func (c *registryCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if len(keys) > 0 && strings.Contains(keys[0], "tenant") && strings.HasSuffix(keys[0], ":lk-registry") {
+		c.reads.Add(1)
+	}
+	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
+}
+
+// review makes a running session review its mappings, as it does every few seconds, while the others are running.
+func (s site) review(session *flush.Session, others []site) {
+	for _, other := range others {
+		other.sendHeartbeat()
+	}
+	s.Do("HINCRBY", s.keys().Control, "scan", 1) // a scan request includes a review
+	s.RunPassWith(session)
+}
+
+// newTenants returns registered jobs that each have their own prefix and keys.
+func newTenants(t *testing.T, rdb redis.UniversalClient, count int) (tenants []site) {
+	for i := range count {
+		tenant := newSite(t, rdb, fmt.Sprintf("tenant%d:", i), viewsOf(fmt.Sprintf("t%d:{id}", i)))
+		tenant.RunPass()
+		tenants = append(tenants, tenant)
+	}
+	return tenants
+}
+
+func TestReviewRereadsOneUnrelatedPrefix(t *testing.T) {
+	t.Parallel()
+	const tenants, reviews = 4, 6
+	production := newProduction(t)
+	others := newTenants(t, production.Redis, tenants)
+	conn := &registryCounter{NoDeadlineConn: production.Conn}
+	session := production.Begin(production.NewEngine(conn, nil))
+	production.review(session, others)
+	conn.reads.Store(0)
+
+	for range reviews {
+		production.review(session, others)
+	}
+
+	assert.Equal(t, conn.reads.Load(), reviews)
+}
+
+func TestOwnerIsFoundAmongUnrelatedPrefixes(t *testing.T) {
+	t.Parallel()
+	const tenants = 3
+	for name, tt := range map[string]struct {
+		prefix  string
+		reviews int
+	}{
+		"its prefix was announced, but empty": {prefix: "shop:", reviews: 1},
+		"it moves into a tenant's prefix":     {prefix: "tenant1:", reviews: tenants},
+	} {
+		t.Run(name, func(t *testing.T) {
+			staging := newSite(t, flushtest.StartRedis(t), "staging:", viewsOf("views:{id}"))
+			production := newSite(t, staging.Redis, tt.prefix, viewsOf("views:{id}"))
+			production.Config.Job = "production"
+			others := append(newTenants(t, staging.Redis, tenants), production)
+			session := staging.NewSession()
+			staging.review(session, others)
+
+			production.assertConsumes()
+			production.whileRunning(func() {
+				for range tt.reviews {
+					staging.review(session, others)
+				}
+			})
+
+			staging.AssertPauses("post*")
+		})
+	}
 }
 
 func TestDirtySetHasAnOwner(t *testing.T) {
