@@ -71,7 +71,8 @@ func (m Mapping) withoutMappingDefaults() Mapping {
 }
 
 // hashAliases maps the hashes that an equivalent config may have left in Redis to those of mappings. That config may
-// have had no Each before it stated Oldest, or have run on a release that hashed stated defaults, as 0.16 does.
+// have had no Each before it stated Oldest, or have run on a release that hashed stated defaults. A worker's report
+// also has the verbatim hash, in 0.17 and in this version.
 func hashAliases(mappings []Mapping) map[string]string {
 	withoutEmptyEach := func(m Mapping) Mapping {
 		m = m.withoutDefaults()

@@ -144,32 +144,20 @@ func (uses firstUses) contestWith(ours keySet, registered Meaning, theirControl 
 		return contest{}
 	}
 	theirUses := readFirstUses(theirControl)
-	theirs, isDated := theirUses.findCurrent(registered)
-	if !isDated {
-		// Only 0.16 needs this: it publishes neither times nor exceptions. A mapping can't except all of its keys, so the
-		// overlap is certain if ours include them all.
-		if !ours.Source.parseKeys().Covers(registered.parseKeys()) {
-			return contest{}
-		}
-		undated := firstUse{Keys: theirs}
-		if theirControl.HasEverMatched(registered.Mapping) {
-			undated.When.Latest = theirControl.ReadAt().UnixMicro()
-		}
-		theirUses = firstUses{undated}
-	}
-
-	if !ours.overlaps(theirs) {
+	theirs, isDated := theirUses.find(registered)
+	if !isDated || !ours.overlaps(theirs) {
 		return contest{}
 	}
 	return contest{ours: uses.overlapping(theirs), theirs: theirUses.overlapping(ours)}
 }
 
-// findCurrent returns the keys of a registered mapping. Unless they are found, they lack its exceptions.
-func (uses firstUses) findCurrent(registered Meaning) (keys keySet, found bool) {
+// find returns the keys of a registered mapping. Unless they are found, they lack its exceptions. The current uses come
+// first in a history, but while an edit is paused, the registry still has the former mapping.
+func (uses firstUses) find(registered Meaning) (keys keySet, found bool) {
 	keys = keySet{Source: sourceOf(registered)}
 	wanted := keys.encode()
 	for _, use := range uses {
-		if use.IsCurrent && use.Keys.Source.Keys == registered.Keys && (keySet{Source: use.Keys.Source}).encode() == wanted {
+		if use.Keys.Source.Keys == registered.Keys && (keySet{Source: use.Keys.Source}).encode() == wanted {
 			return use.Keys, true
 		}
 	}

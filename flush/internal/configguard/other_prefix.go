@@ -69,7 +69,7 @@ func (o *rival) findUnsettled(r *route.Route, c ledger.Control) (theirs Meaning,
 	ours, ourKeys := Of(r), keySetOf(r)
 	theirUses := readFirstUses(o.status.Control)
 	for _, theirs := range o.meanings {
-		theirKeys, _ := theirUses.findCurrent(theirs)
+		theirKeys, _ := theirUses.find(theirs)
 		isExcepted := !ours.sharesSetWith(theirs) && (ourKeys.excepts(theirKeys) || theirKeys.excepts(ourKeys))
 		if ours.conflictsWith(theirs) && !isExcepted && !o.status.Control.MappingPause(theirs.Mapping).HasOwner() {
 			return theirs, true

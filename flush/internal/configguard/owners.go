@@ -113,13 +113,14 @@ func (s *ownerSearch) run(
 		for r, i := range h.current {
 			owner, isUndecided := chooseOwner(c, h.uses, h.uses[i].Keys, rivals, activeFor)
 			pause := c.MappingPause(r.Name)
+			isUndatedOwner := func(o rival) bool { return o.Database == pause.Owner.Database && o.hasUndated(h.uses[i].Keys) }
 			switch {
 			case owner != nil:
 				owners[r] = owner.Owner
 				if _, hasConsumed := owner.isAheadOf(h.uses, h.uses[i].Keys); hasConsumed {
 					h.uses[i].YieldedTo = owner.Database
 				}
-			case pause.HasOwner() && (unread[pause.Owner.Prefix] || isRecovering):
+			case pause.HasOwner() && (unread[pause.Owner.Prefix] || isRecovering || slices.ContainsFunc(rivals, isUndatedOwner)):
 				owners[r] = pause.Owner
 			case isUndecided:
 				mustWait = true
@@ -169,6 +170,16 @@ func (o *rival) isAheadOf(uses firstUses, keys keySet) (isFirst, hasConsumed boo
 		isFirst = isFirst || o.canConsume(theirs.Mapping)
 	}
 	return isFirst, false
+}
+
+// hasUndated reports whether the rival has registered some of the keys without a history, as releases up to 0.16 did.
+// Such a record lacks the mapping's exceptions, so it can only keep a pause, until the rival is upgraded or forgotten.
+func (o *rival) hasUndated(keys keySet) bool {
+	uses := readFirstUses(o.status.Control)
+	return slices.ContainsFunc(o.meanings, func(registered Meaning) bool {
+		theirs, isDated := uses.find(registered)
+		return !isDated && keys.overlaps(theirs)
+	})
 }
 
 func (o *rival) canConsume(mapping string) bool {

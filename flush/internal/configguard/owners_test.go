@@ -162,6 +162,17 @@ func TestOwnerKeepsItsKeys(t *testing.T) {
 	}
 }
 
+func TestOwnerKeepsItsKeysWhileItsEditIsPaused(t *testing.T) {
+	t.Parallel()
+	production := newProduction(t)
+	production.EditMappings(flushtest.ViewTotals("views:{id}", false /* takes */, false /* adds */))
+	production.RunPass()
+	production.AssertPauses("post*")
+	staging := production.newStaging()
+
+	production.whileRunning(func() { staging.assertYieldsTo(production) })
+}
+
 func TestEveryDatabaseRemembersItsKeys(t *testing.T) {
 	testcost.Long(t, "ownership on every database")
 	t.Parallel()
@@ -353,32 +364,53 @@ func TestDirtySetHasAnOwner(t *testing.T) {
 	staging.AssertReply("1", "SCARD", "user:dirty")
 }
 
-func TestOwnershipAlongsidePreviousRelease(t *testing.T) {
+// Releases up to 0.16 didn't record who consumed keys first.
+func TestOwnershipOfUndatedRecords(t *testing.T) {
 	testcost.Long(t, "the upgrades")
 	t.Parallel()
-	t.Run("a new deployment yields to it", func(t *testing.T) {
+	// newPair returns a paused staging, and a stopped production that has left an undated record.
+	newPair := func(t *testing.T) (production, staging site) {
+		production = newProduction(t)
+		staging = production.newStaging()
+		production.whileRunning(func() { staging.assertYieldsTo(production) })
+		production.downgrade()
+		return production, staging
+	}
+
+	t.Run("the pause lasts through the owner's upgrade", func(t *testing.T) {
+		production, staging := newPair(t)
+
+		staging.assertYieldsTo(production)
+		production.assertOwns(staging)
+	})
+
+	t.Run("forgetting the owner ends the pause", func(t *testing.T) {
+		production, staging := newPair(t)
+
+		production.forget()
+
+		staging.assertConsumes()
+	})
+
+	t.Run("a new deployment yields to an upgraded owner", func(t *testing.T) {
 		production := newProduction(t)
 		production.downgrade()
-		staging := production.newStaging()
 
-		production.whileRunning(func() { staging.assertYieldsTo(production) })
-		production.assertOwns(staging) // after the upgrade
+		production.assertOwns(production.newStaging())
 	})
 
 	t.Run("the owner is remembered across a rollback", func(t *testing.T) {
-		production := newProduction(t)
-		production.downgrade()
-		staging := production.newStaging()
-		production.whileRunning(func() { staging.assertYieldsTo(production) })
+		production, staging := newPair(t)
+		production.RunPass()
 
-		// Release 0.16 ends the pause, and consumes.
+		// Release 0.16 has ended the pause, and consumed.
 		staging.Do("HDEL", staging.keys().Control, "pause:post")
 		staging.Do("HSET", staging.keys().Control, "fits:post", production.Do("HGET", production.keys().Control, "fits:post"))
 
 		production.whileRunning(func() { staging.assertYieldsTo(production) })
 	})
 
-	t.Run("it may have exceptions", func(t *testing.T) {
+	t.Run("an undated job may have exceptions", func(t *testing.T) {
 		tenant := newSite(t, flushtest.StartRedis(t), lockkeeper.DefaultPrefix, viewsOf("v{id*}", "views:{id}"))
 		tenant.RunPass()
 		tenant.downgrade()
@@ -386,7 +418,7 @@ func TestOwnershipAlongsidePreviousRelease(t *testing.T) {
 		tenant.whileRunning(tenant.newStaging().assertConsumes)
 	})
 
-	t.Run("neither is paused if both ran on it", func(t *testing.T) {
+	t.Run("neither is paused if both are undated", func(t *testing.T) {
 		production := newProduction(t)
 		staging := production.newStaging()
 		staging.assertConsumes()
