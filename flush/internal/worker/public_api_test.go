@@ -75,6 +75,20 @@ func TestOwnTablesAreHiddenFromAPublicAPI(t *testing.T) {
 		env.AssertRows("SELECT count(*) FROM pg_class WHERE relname LIKE 'lockkeeper%' AND relacl::text LIKE '%anon%'", "0")
 	})
 
+	// The trigger stands in for another worker, whose concurrent REVOKE makes the first one fail.
+	t.Run("first revoke fails", func(t *testing.T) {
+		env := newEnv(t)
+		env.Exec("CREATE SEQUENCE revokes",
+			`CREATE FUNCTION fail_once() RETURNS event_trigger LANGUAGE plpgsql AS
+				$$BEGIN IF nextval('revokes') = 1 THEN RAISE 'tuple concurrently updated'; END IF; END$$`,
+			"CREATE EVENT TRIGGER fail_once ON ddl_command_start WHEN TAG IN ('REVOKE') EXECUTE FUNCTION fail_once()")
+
+		worker := flushOneView(env)
+
+		assert.False(t, worker.Log.Contains("a public API has access"))
+		env.AssertRows(exposedTables, "1")
+	})
+
 	t.Run("uncommitted grant", func(t *testing.T) {
 		env := newEnv(t)
 		env.HoldLocks("GRANT TRIGGER ON lockkeeper_parked TO PUBLIC")
