@@ -90,6 +90,11 @@ func (db *DB) probeAccess(ctx context.Context, q Queryer, t *Table, quotedName s
 	return db.ProbeWrite(ctx, q, t)
 }
 
+// RestoreRole switches back to the role that the transaction had when it first called LimitWaits.
+func (db *DB) RestoreRole(ctx context.Context, tx *sql.Tx) error {
+	return wrapError("restore the session's role", db.server.restoreRole(ctx, tx))
+}
+
 // HideFromPublicAPI revokes the privileges of the roles anon and authenticated on Lockkeeper's own tables, and returns
 // the statements that this takes. Supabase grants every new table to those roles, so any visitor could otherwise read and
 // delete parked entries. It skips the tables that this user doesn't own. customSQL has the job's statements.

@@ -9,7 +9,7 @@ import (
 // postgresPublicAPIQuery selects a REVOKE for each of Lockkeeper's tables that this user owns and Supabase's API roles
 // have a privilege on: https://supabase.com/docs/guides/database/postgres/roles
 //
-// It spares a role that the SQL in $1 switches to, because the rest of that transaction writes the tables as that role.
+// Only 0.17 needs this: it spares a role that the SQL in $1 switches to, because that release writes the tables as that role.
 const postgresPublicAPIQuery = postgresCalledSources + `SELECT format('REVOKE ALL ON %s FROM %s', t.oid::regclass, string_agg(r.rolname, ', '))
 FROM pg_class AS t, pg_roles AS r
 WHERE t.oid IN (to_regclass('lockkeeper_fence'), to_regclass('lockkeeper_taken'), to_regclass('lockkeeper_parked'))

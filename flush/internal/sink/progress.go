@@ -45,6 +45,13 @@ func (w *Writer) recordProgress(ctx context.Context, tx *sql.Tx, changes []batch
 		step.IsCommitted = false
 	}
 
+	// The user's SQL or function may have switched to a role that has no privileges on Lockkeeper's tables.
+	if slices.ContainsFunc(routesOf(changes), (*route.Route).IsCustom) {
+		if err := w.SQL.Tables.RestoreRole(ctx, tx); err != nil {
+			return w.explainOwnTables(ctx, tx, err)
+		}
+	}
+
 	if err := w.parkEntries(ctx, tx, changes); err != nil {
 		return ownTablesError(err)
 	}

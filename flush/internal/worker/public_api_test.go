@@ -60,6 +60,32 @@ func TestOwnTablesAreHiddenFromAPublicAPI(t *testing.T) {
 		env.AssertRows(exposedTables, "4")
 	})
 
+	for name, tt := range map[string]struct{ sessionRole, switchRole string }{
+		"role for the transaction":   {sessionRole: "none", switchRole: "SELECT set_config('role', 'authenticated', true)"},
+		"role for the session":       {sessionRole: "none", switchRole: "SELECT set_config('role', 'authenticated', false)"},
+		"pool that has set its role": {sessionRole: "flusher", switchRole: "SELECT set_config('role', 'authenticated', true)"},
+	} {
+		t.Run("another job has revoked the "+name, func(t *testing.T) {
+			env := newEnv(t)
+			require.NoError(t, env.Sink.Migrate(t.Context()))
+			env.Exec(`DO $$ BEGIN CREATE ROLE flusher; EXCEPTION WHEN duplicate_object THEN END $$`,
+				"GRANT ALL ON ALL TABLES IN SCHEMA public TO flusher")
+			env.EditMappings(flush.Mapping{
+				Name: "views", Keys: "views:{id}", Source: flush.Strings, Take: true,
+				Values: []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "value", Type: flush.Int64}},
+				SQL:    []string{tt.switchRole, "UPDATE post SET views = views + :value WHERE id = :id"},
+			})
+			env.DB.SetMaxOpenConns(1) // SET ROLE applies to one connection
+			env.Exec("SET ROLE " + tt.sessionRole)
+			env.Do("INCR", "views:1")
+
+			env.RunPass()
+
+			env.AssertRows("SELECT views, current_setting('role') FROM post WHERE id = 1", "101 "+tt.sessionRole)
+			env.AssertRows(exposedTables, "1")
+		})
+	}
+
 	t.Run("sql that switches to authenticated", func(t *testing.T) {
 		env := newEnv(t)
 		env.Exec("CREATE FUNCTION sign_in() RETURNS void LANGUAGE plpgsql AS $$BEGIN SET LOCAL ROLE authenticated; END$$",
