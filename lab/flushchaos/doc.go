@@ -48,7 +48,8 @@
 //
 // Two mappings update the rows that a third inserts, and wait for it with Mapping.After. Each row must get both updates
 // exactly once. Another queue updates inserted rows with a keyed UPDATE and without After, and must also keep the order
-// of each row's updates.
+// of each row's updates. A list with several statements must keep its whole order, although some of its rows never
+// arrive.
 //
 // # Change capture
 //

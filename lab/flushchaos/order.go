@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -15,12 +16,19 @@ import (
 //
 // The same IDs also go to a list that inserts parcels, and twice to a list of their steps. Those updates have no After,
 // so they must wait because they name their row by a unique key. A row's steps record their order as digits.
+//
+// Each ticket also adds a visit to a list with two statements, which count it in its parcel and append it to a log.
+// Every hundredth visit is for a parcel that never arrives. The log must still have all visits in order.
 
 const (
 	createTickets = "CREATE TABLE tickets (id bigint, closed bigint DEFAULT 0, rated bigint DEFAULT 0)"
 	indexTickets  = "CREATE INDEX tickets_id ON tickets (id)" // not unique, which would hide a doubled entry
-	createParcels = "CREATE TABLE parcels (id bigint PRIMARY KEY, steps bigint DEFAULT 0)"
+	createParcels = "CREATE TABLE parcels (id bigint PRIMARY KEY, steps bigint DEFAULT 0, visits bigint DEFAULT 0)"
+	createVisits  = "CREATE TABLE visits (id %s PRIMARY KEY, n bigint)" // %s is a type that numbers the rows
 )
+
+// strayEvery is the distance between two visits without a parcel.
+const strayEvery = 100
 
 // ticketMappings lists the changes first, which makes them most likely to overtake.
 func ticketMappings() []flush.Mapping {
@@ -45,6 +53,11 @@ func ticketMappings() []flush.Mapping {
 			SQL: []string{"UPDATE parcels SET steps = 10 * steps + :step WHERE id = :id"},
 		},
 		{
+			Name: "visits", Keys: "{{tickets}}:visits", Source: flush.Lists, Each: &flush.Each{Value: "{id}:{n}", Oldest: flush.Left},
+			Take: true, Values: []flush.Column{id[0], {Name: "n", Type: flush.Int64}},
+			SQL: []string{"UPDATE parcels SET visits = visits + 1 WHERE id = :id", "INSERT INTO visits (n) VALUES (:n)"},
+		},
+		{
 			Table: "parcels", Keys: "{{tickets}}:parcels", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
 			Take: true, Write: flush.Insert, Key: id,
 		},
@@ -54,6 +67,7 @@ func ticketMappings() []flush.Mapping {
 // ticketKeys share a hash slot, so that a failover loses all writes of a ticket or none. The first counts the tickets.
 var ticketKeys = []string{
 	"{tickets}:count", "{tickets}:opened", "{tickets}:closed", "{tickets}:rated", "{tickets}:parcels", "{tickets}:steps",
+	"{tickets}:visits",
 }
 
 var ticketScript = redis.NewScript(`
@@ -67,13 +81,15 @@ for _ = 1, 4 do
   if id > 100 then
     redis.call('RPUSH', KEYS[6], id - 100 .. ':2')
   end
+  local parcel = id % ARGV[1] == 0 and -id or id
+  redis.call('RPUSH', KEYS[7], parcel .. ':' .. id)
 end
 return 0`)
 
 // writeTickets writes about 200 tickets a second.
 func (r *takeRun) writeTickets(ctx context.Context) {
 	for pause(ctx, 20*time.Millisecond) == nil {
-		_ = ticketScript.Run(context.WithoutCancel(ctx), r.client, ticketKeys).Err() // the count says what Redis has kept
+		_ = ticketScript.Run(context.WithoutCancel(ctx), r.client, ticketKeys, strayEvery).Err() // the count says what Redis has kept
 	}
 }
 
@@ -103,7 +119,7 @@ func (r *takeRun) judgeTickets(ctx context.Context) error {
 		}
 	}
 
-	return r.judgeParcels(ctx, count)
+	return errors.Join(r.judgeParcels(ctx, count), r.judgeVisits(ctx, count))
 }
 
 // judgeParcels checks that each parcel has got its steps once and in order. The second comes 100 parcels after the first.
@@ -121,6 +137,45 @@ func (r *takeRun) judgeParcels(ctx context.Context, count int) error {
 
 		if got := steps[strconv.Itoa(id)]; got != want {
 			r.verdict.wrong("keyed update: parcel %d has the steps %d, want %d", id, got, want)
+			break
+		}
+	}
+
+	return nil
+}
+
+// judgeVisits checks that the log has each visit once and in order, and that each parcel has counted its own.
+func (r *takeRun) judgeVisits(ctx context.Context, count int) error {
+	var logged []int64
+	err := r.eachPair(ctx, "SELECT id, n FROM visits ORDER BY id", func(_ string, n int64) { logged = append(logged, n) })
+	if err != nil {
+		return err
+	}
+
+	if len(logged) != count {
+		r.verdict.wrong("several statements: the log has %d visits, want %d", len(logged), count)
+	}
+
+	for i, n := range logged {
+		if want := int64(i + 1); n != want {
+			r.verdict.wrong("several statements: the log has visit %d in place of %d", n, want)
+			break
+		}
+	}
+
+	visits := make(map[string]int64)
+	if err := r.eachPair(ctx, "SELECT id, visits FROM parcels", func(id string, n int64) { visits[id] = n }); err != nil {
+		return err
+	}
+
+	for id := 1; id <= count; id++ {
+		want := int64(1)
+		if id%strayEvery == 0 {
+			want = 0
+		}
+
+		if got := visits[strconv.Itoa(id)]; got != want {
+			r.verdict.wrong("several statements: parcel %d has %d visits, want %d", id, got, want)
 			break
 		}
 	}

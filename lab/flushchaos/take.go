@@ -118,7 +118,7 @@ func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err 
 		"CREATE TABLE views (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)", "INSERT INTO views (id, n) VALUES " + rows,
 		"CREATE TABLE hits (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)",
 		fmt.Sprintf("CREATE TABLE queue (id %s PRIMARY KEY, writer bigint, n bigint CHECK (n %% %d <> 0))", serial, refusedEvery),
-		createTickets, indexTickets, createParcels,
+		createTickets, indexTickets, createParcels, fmt.Sprintf(createVisits, serial),
 	} {
 		if _, err := r.sql.ExecContext(ctx, statement); err != nil {
 			return err
