@@ -2,7 +2,6 @@ package batch
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -46,21 +45,20 @@ func (c *Change) SharedRows() (names []string) {
 		return nil
 	}
 	names = c.OpposedRows()
-	if c.RowKey == nil {
-		return names
+	if c.RowKey != nil {
+		names = append(names, c.UpdatedRow())
 	}
-	names = append(names, c.UpdatedRow())
-
-	// While a keyed update waits, so do its later statements. They must not overwrite the values of a newer entry.
-	for i, params := range c.Route.TableUse.Overwrites {
-		var name strings.Builder
-		name.WriteString("overwrite " + c.Route.Name + " " + strconv.Itoa(i))
-		for _, param := range params {
-			name.WriteString("\x00" + FoldCell(c.Cells[param]))
-		}
-		names = append(names, name.String())
+	if c.WaitsWithList() {
+		names = append(names, c.Target())
 	}
 	return names
+}
+
+// WaitsWithList reports whether a change that waits for a shared row also holds up the rest of its list or stream. That
+// is the case if it has several statements, because the others may touch any row. For example, a guest's message must
+// not replace a newer one as the latest of its room, only because it has waited for a row in users.
+func (c *Change) WaitsWithList() bool {
+	return len(c.Route.SQL) > 1 && (c.RowKey != nil || len(c.Route.Opposites) > 0)
 }
 
 // SplitAtReordering splits changes into parts that can each be written mapping by mapping. Otherwise, the entries A1, B2

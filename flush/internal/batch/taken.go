@@ -33,7 +33,8 @@ type Taken struct {
 	// order of the mapping's entries doesn't matter.
 	RetriesWhileParked bool
 
-	// WaitsAlone means that a waiting entry holds up the newer ones for its Change.SharedRows, but not its list or stream.
+	// WaitsAlone means that a waiting entry holds up the newer ones for its Change.SharedRows. Those include its list
+	// or stream only with Change.WaitsWithList.
 	WaitsAlone bool
 
 	// MergedRecord is the parked record that includes this entry, if the mapping's entries can be merged (CanSumEntries). For

@@ -314,6 +314,9 @@ type BusyList struct {
 
 	// Grace is how much of the time since FirstID isn't lag, because orphans are expected to wait.
 	Grace time.Duration `json:"grace,omitempty"`
+
+	// AwaitedScan names a mapping whose next scan some of the entries wait for, and which could use change capture.
+	AwaitedScan string `json:"awaited_scan,omitempty"`
 }
 
 // Text returns the count as it is stored, or "" if there is nothing to count.

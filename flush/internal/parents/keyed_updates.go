@@ -10,14 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A patch can be consumed before the insert that the application queued first. If the patch is a keyed UPDATE in sql,
 // its search differs from that of "write: update" in two ways:
 //
 //   - Missing rows are normal for it, unless it has "no_row: park". It therefore waits only for this job's take
-//     mappings, and brings no keyspace scan forward.
+//     mappings.
 //   - One bad insert must not park the updates of all other missing rows, so it finds out which rows the entries in
 //     lockkeeper_parked would insert.
 
@@ -50,7 +49,7 @@ func (s *Searches) expectKeyedRow(b *Batch, search *parentSearch, change *batch.
 		search.neededUpTo = b.Retries.ReadAt // only another catch-up shows whether its insert is still being retried
 	}
 
-	// The wait for a periodic scan is expected, so it isn't lag.
+	// A mapping with Scan is expected to take that long, so the wait isn't lag. That of the entries behind it is.
 	var delay time.Duration
 	for _, r := range search.inserters {
 		delay = max(delay, r.ScanDelay())
@@ -58,17 +57,6 @@ func (s *Searches) expectKeyedRow(b *Batch, search *parentSearch, change *batch.
 	if delay > 0 && search.toleratesMisses() && change.IsConsumed() {
 		b.Retries.GrantGrace(change, b.Control.ReadAt().Add(delay))
 	}
-}
-
-// mayHurry reports whether the catch-up may bring a mapping's next scan forward. Reading a single Redis key is cheap.
-// A full backlog, or an entry of a stream without take, would otherwise hold up the updates of existing rows.
-func (c *catchUp) mayHurry(r *route.Route) bool {
-	if !c.search.toleratesMisses() || r.Mapper.Keys.IsFixed() {
-		return true
-	}
-	child := c.search.child
-	holdsUpCursor := !child.Take && child.Mapper.Type == rows.Stream
-	return holdsUpCursor || c.searches.consumer.Retries().HoldsBack(child.Name)
 }
 
 // readStoredInserts reads what the take mappings of a finished catch-up have parked, or are still retrying.

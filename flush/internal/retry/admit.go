@@ -30,7 +30,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		change.IfMissing = b.MissingRowOutcome(change.Route)
 
 		mustWait := l.mustWait(b, change, resolved, now)
-		keepsPlaceInList := mustWait && !change.Route.NamesOneRow()
+		keepsPlaceInList := mustWait && !change.Route.NamesOneRow() && !change.WaitsWithList()
 		if !keepsPlaceInList && change.IsForTable() && l.order.oldestAhead(change, admitted) != 0 {
 			change.Taken.WaitsAlone = true
 			mustWait = true

@@ -11,7 +11,8 @@
 //	Requested      immediately                        one                parked
 //
 // The attempts for a missing parent continue beyond that limit for as long as a mapping may still insert it. Entries
-// that must stay in order with such an entry wait as LockedRow, and get no retries of their own.
+// that must stay in order with such an entry wait as LockedRow, and get no retries of their own. A Rejected entry
+// gets only one more attempt once an opposite waits behind it.
 //
 // A dirty key waits in Redis, and is read again after [RequeueDelay]. Its changes follow the rule for LockedRow if their
 // rows are locked, and the rule for Rejected otherwise, but count as backlog until their last attempt.

@@ -66,6 +66,14 @@ func (p *Plan) GrantGrace(change *batch.Change, end time.Time) {
 	p.graceEnds[change.Taken.ID] = cmp.Or(p.entryOf(change).graceEnd, end)
 }
 
+// AwaitScan records that a consumed entry waits for the next scan of a mapping. Each attempt must renew that.
+func (p *Plan) AwaitScan(change *batch.Change, mapping string) {
+	if p.awaitedScans == nil {
+		p.awaitedScans = make(map[int64]string)
+	}
+	p.awaitedScans[change.Taken.ID] = mapping
+}
+
 // StaysParked reports whether a change is the retry of a parked entry that a failure leaves parked, so that it has
 // nothing to wait for.
 func (p *Plan) StaysParked(change *batch.Change) bool {
@@ -160,8 +168,14 @@ func (l *WaitList) recordMissingParent(change *batch.Change) {
 		return
 	}
 	l.enqueue(change)
-	if holdsUpTarget(change) {
-		l.find(change).lacksParent = true
+	if !holdsUpTarget(change) {
+		return
+	}
+	row := l.find(change)
+	row.lacksParent = true
+	if violatesForeignKey := !change.Taken.WaitsAlone; violatesForeignKey && change.WaitsWithList() {
+		// A comment's post may come from an entry that updates the same user, and so waits behind this list.
+		l.order.yield(row.entries)
 	}
 }
 

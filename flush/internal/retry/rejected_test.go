@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
@@ -23,6 +24,61 @@ func TestRejectedRowsGetMaxAttempts(t *testing.T) {
 		f.park(change)
 		due := f.nextBatch(retry.MinDelay)
 		assert.Equal(t, len(due) == 1, want, fmt.Sprint("consumed entry retried after attempt ", attempt))
+	}
+}
+
+func TestWaitingOppositeEndsTheRetriesOfAParkedEntry(t *testing.T) {
+	tests := []struct {
+		name         string
+		deletedRow   int64
+		arrivesAfter int // attempts of the insert
+		wantAttempts int
+	}{
+		{name: "before the entry is parked", deletedRow: 1, arrivesAfter: 0, wantAttempts: 2},
+		{name: "after some retries", deletedRow: 1, arrivesAfter: 3, wantAttempts: 4},
+		{name: "for another row", deletedRow: 2, arrivesAfter: 3, wantAttempts: retry.MaxAttempts},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFixture()
+			key := []route.OpposedKey{{Name: "orders id", Cells: []int{0}}}
+			deleter := &route.Route{
+				Name: "cancellations", Table: f.route.Table, SQL: []string{"DELETE FROM orders WHERE id = :id"},
+				Opposites: route.Routes{f.route}, OpposedKeys: key,
+			}
+			f.route.IgnoresOrder = true
+			f.route.Opposites = route.Routes{deleter}
+			f.route.OpposedKeys = key
+			newDelete := func() *batch.Change {
+				change := f.consumedRow(2)
+				change.Route = deleter
+				change.Cells = []any{tt.deletedRow}
+				return change
+			}
+
+			attempts := 0
+			for {
+				if attempts == tt.arrivesAfter {
+					waiting := newDelete()
+					waiting.Taken.WaitsAlone = true
+					waiting.AwaitRow()
+					f.list.RecordCommitted([]batch.Change{*waiting}, f.now)
+				}
+				insert := f.consumedRow(1)
+				reject(insert)
+				attempts++
+				if f.park(insert) == retry.None {
+					break
+				}
+				if isBehind := tt.deletedRow == 1 && attempts > tt.arrivesAfter; isBehind {
+					assert.Equal(t, f.admit(*newDelete()), 0, "deletes written before the last attempt")
+				}
+				f.nextBatch(retry.MinDelay)
+			}
+
+			assert.Equal(t, attempts, tt.wantAttempts)
+			assert.Equal(t, f.admit(*newDelete()), 1, "deletes written after the last attempt")
+		})
 	}
 }
 

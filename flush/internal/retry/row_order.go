@@ -9,10 +9,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A rowOrder keeps the consumed entries for a shared row (batch.Change.SharedRows) in order, without holding up their
-// lists. Suppose that the patch "paid" waits for the insert of order 7. The patch "shipped" must then wait behind it,
-// even if it comes from another mapping, but the patches of other orders needn't. Likewise, an unfollow waits
-// behind the follow of the same pair, whatever that is waiting for.
+// A rowOrder keeps the consumed entries for a shared row (batch.Change.SharedRows) in order. Suppose that the patch
+// "paid" waits for the insert of order 7. The patch "shipped" must then wait behind it, even if it comes from another
+// mapping, but the patches of other orders needn't. Likewise, an unfollow waits behind the follow of the same pair,
+// whatever that is waiting for.
 //
 // An entry only waits for older ones, so these waits form no cycle.
 type rowOrder struct {
@@ -42,6 +42,7 @@ func (o *rowOrder) add(id int64, change *batch.Change) {
 	if len(entry.rows) == 0 || o.entries[id].waitsAlone {
 		return
 	}
+	o.remove(id)
 	o.entries[id] = entry
 	for _, name := range entry.rows {
 		if o.rows[name] == nil {
@@ -58,6 +59,27 @@ func (o *rowOrder) keepParked(change *batch.Change, now time.Time) {
 	entry := o.entries[id]
 	entry.keptUntil = now.Add(2 * maxDelay)
 	o.entries[id] = entry
+}
+
+// holdsUpOpposite reports whether an entry that undoes the given one is waiting behind it.
+func (o *rowOrder) holdsUpOpposite(id int64) bool {
+	entry := o.entries[id]
+	isNewerOpposite := func(other int64) bool {
+		return other > id && slices.Contains(entry.route.Opposites, o.entries[other].route)
+	}
+	return slices.ContainsFunc(entry.rows, func(name string) bool {
+		return slices.ContainsFunc(o.rows[name].entries, isNewerOpposite)
+	})
+}
+
+// yield lets other mappings overtake the given entries, except for their opposites.
+func (o *rowOrder) yield(ids []int64) {
+	for _, id := range ids {
+		if entry := o.entries[id]; entry.waitsAlone {
+			entry.waitsAlone = false
+			o.entries[id] = entry
+		}
+	}
 }
 
 // addPostponed adds the entries that are about to be stored for a retry.
@@ -113,8 +135,11 @@ func (o *rowOrder) oldestAhead(change *batch.Change, admitted map[int64]bool) in
 		return 0
 	}
 	isAhead := func(id int64) bool {
+		if admitted[id] {
+			return false
+		}
 		other := o.entries[id]
-		if admitted[id] || (!other.waitsAlone && !slices.Contains(change.Route.Opposites, other.route)) {
+		if !other.waitsAlone && !slices.Contains(change.Route.Opposites, other.route) {
 			return false
 		}
 		return other.route == change.Route || !o.isPaused(other.route.Name)
@@ -134,5 +159,5 @@ func (o *rowOrder) oldestAhead(change *batch.Change, admitted map[int64]bool) in
 
 // holdsUpTarget reports whether a waiting entry holds up the newer ones with the same batch.Change.Target.
 func holdsUpTarget(change *batch.Change) bool {
-	return !change.Taken.WaitsAlone || change.Route.NamesOneRow()
+	return !change.Taken.WaitsAlone || change.Route.NamesOneRow() || change.WaitsWithList()
 }

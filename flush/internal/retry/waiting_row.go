@@ -13,7 +13,7 @@ type waitingRow struct {
 	route       *route.Route
 	entries     []int64 // sorted IDs of the consumed entries that wait for the row
 	dependent   bool    // the row isn't locked itself, and only waits for other rows
-	lacksParent bool    // one of its entries has waited for a parent row
+	lacksParent bool    // one of its entries has waited for a parent row, or for a shared row
 
 	firstConflictAt time.Time // zero until the first conflict
 	conflicts       int       // attempts that found the row locked or dependent

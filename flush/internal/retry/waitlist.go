@@ -166,6 +166,10 @@ func (l *WaitList) enqueue(change *batch.Change) {
 	if isNew := row.addEntry(id); isNew {
 		l.byEntry[id] = row
 	}
+	if change.Taken.WaitsAlone && change.WaitsWithList() {
+		// The mapping keeps consuming. An unfollow that stayed in Redis would be overtaken by a newer follow.
+		row.lacksParent = true
+	}
 }
 
 // dequeue removes a consumed entry from those that wait for its table row.

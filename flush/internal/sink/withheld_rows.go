@@ -36,10 +36,11 @@ func (t *transaction) withholdMissing(ctx context.Context, write *routeWrite, st
 	for i, change := range write.sources {
 		runs := change.TableResult == batch.Written || change.TableResult == batch.Dropped
 		switch {
+		case (runs || change.WaitsWithList()) && t.withheld.holdsUp(change):
+			// Only the first entry of a list waits for its row. The others then share that wait, instead of adding theirs.
+			t.withheld.postpone(change)
 		case change.Outcome() == batch.Waiting:
 			t.withheld.addEntry(change)
-		case runs && t.withheld.holdsUp(change):
-			t.withheld.postpone(change)
 		case runs:
 			write.Rows[kept], write.sources[kept] = write.Rows[i], change
 			kept++

@@ -15,9 +15,6 @@ type TableUse struct {
 	// Update is the filter of the first statement, if that is an UPDATE of a table into which no statement inserts.
 	Update *Filter
 
-	// Overwrites has, for each statement after Update whose order matters, the parameters that select its rows.
-	Overwrites [][]int
-
 	Deletes []*Filter // those of the DELETE statements for the tables in Deleted
 
 	roles          map[string]role // by parameter name
@@ -57,11 +54,6 @@ func FindTableUse(statements []*Statement) TableUse {
 	if len(statements) > 0 {
 		if update := statements[0].parseUpdate(); update != nil && !use.inserts(update.Table) {
 			use.Update = update
-			for _, s := range statements[1:] {
-				if params, overwrites := use.findOverwrite(s); overwrites {
-					use.Overwrites = append(use.Overwrites, params)
-				}
-			}
 		}
 	}
 	return use
@@ -101,7 +93,7 @@ func (use *TableUse) add(s *Statement) {
 
 	if _, start, end := s.findSetClause(); start >= 0 && s.At(s.Verb).Is("INSERT") {
 		assignments := Statement{Tokens: s.Tokens[start:end]}
-		use.Accumulates = use.Accumulates || assignments.accumulates()
+		use.Accumulates = use.Accumulates || assignments.Has("+", "-", "GREATEST", "LEAST", "MAX", "MIN")
 	}
 }
 

@@ -3,7 +3,6 @@ package worker_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
@@ -88,30 +87,88 @@ func TestKeyedUpdatesOfOneRowKeepTheirOrder(t *testing.T) {
 	env.AssertRows(selectTickets, "1 1234")
 }
 
-func TestWaitingKeyedUpdateDoesNotOverwriteNewerValuesInOtherTables(t *testing.T) {
+// createHistory creates a table in which logTicket lists the entries in the order in which they are written.
+func createHistory(env *flushtest.Env) {
+	env.Exec("CREATE TABLE history (position bigint, id bigint)")
+}
+
+const (
+	logTicket     = "INSERT INTO history SELECT count(*), :id FROM history"
+	selectHistory = "SELECT id FROM history ORDER BY position"
+)
+
+func TestKeyedUpdateWithSeveralStatementsHoldsItsList(t *testing.T) {
 	testcost.Long(t, "waits for retries")
 	t.Parallel()
-	const selectStates = "SELECT name, ticket FROM last_ticket ORDER BY name"
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
-		env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new'), (2, 'new'), (3, 'new')",
-			"CREATE TABLE last_ticket (name varchar(20) PRIMARY KEY, ticket bigint)",
-			"INSERT INTO last_ticket VALUES ('paid', 0), ('shipped', 0)")
+		env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new'), (2, 'new'), (3, 'new')")
+		createHistory(env)
 		pauseMapping(env, "tickets")
-		pushTicket(env, "patches", 7, "paid") // this ticket is never inserted
-		pushTicket(env, "patches", 1, "paid")
-		pushTicket(env, "patches", 1, "shipped")
-		pushTicket(env, "patches", 2, "closed")
-		env.StartWorker("a", env.Sink, nil)
-		env.WaitForRows("SELECT state FROM tickets WHERE id = 2", "closed")
+		pushTicket(env, "new", 4, "new")
+		for _, id := range []int{1, 7, 2, 8, 4} { // 7 and 8 are never inserted
+			pushTicket(env, "patches", id, "paid")
+		}
+		first := env.StartWorker("a", env.Sink, nil)
+		env.WaitForRows(countStored, "4")
+		first.Stop()
+
+		env.StartWorker("b", env.Sink, nil)
 		pushTicket(env, "patches", 3, "paid")
+		env.WaitForRows(countStored, "5")
+		pushTicket(env, "corrections", 3, "refunded") // another list doesn't overtake the entries that are held up
+		env.WaitForRows(countStored, "6")
+		env.Resume("tickets")
+
+		env.WaitForRows(countStored, "0")
+		env.AssertRows(selectHistory, "1;7;2;8;4;3")
+		env.AssertRows(selectTickets, "1 paid;2 paid;3 refunded;4 paid")
+	}, ticketQueue("patches", patchTicket, logTicket), ticketQueue("corrections", patchTicket), newTickets())
+}
+
+// The insert of ticket 1 waits behind its removal, the removal behind its patch, and the patch behind that of ticket 7.
+func TestKeyedUpdateDoesNotWaitForInsertBehindItsOwnList(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	removals := ticketQueue("removals", patchTicket, "DELETE FROM tickets WHERE id = :id")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ticketQueue("patches", patchTicket, logTicket), removals, newTickets())
+	env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new')")
+	createHistory(env)
+	pauseMapping(env, "tickets")
+	env.StartWorker("a", env.Sink, nil)
+	pushTicket(env, "patches", 7, "paid")
+	pushTicket(env, "patches", 1, "paid")
+	env.WaitForRows(countStored, "2")
+	pushTicket(env, "removals", 1, "removed")
+	env.WaitForRows(countStored, "3")
+	pushTicket(env, "new", 1, "again")
+
+	env.Resume("tickets")
+
+	env.WaitForRows(selectTickets, "1 again")
+	env.AssertRows(selectHistory, "7;1")
+}
+
+// Both lists update ticket 1. The reply is consumed first, but can only be written after the note that it refers to.
+func TestListThatLacksAParentLetsItsInserterOvertake(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new')", "CREATE TABLE notes (name text PRIMARY KEY)",
+			"INSERT INTO notes VALUES ('old')", "CREATE TABLE replies (id bigint, note text REFERENCES notes)")
+		pauseMapping(env, "tickets")
+		env.StartWorker("a", env.Sink, nil)
+		pushTicket(env, "replies", 7, "old")
+		pushTicket(env, "replies", 1, "late")
+		pushTicket(env, "replies", 1, "old")
+		env.WaitForRows(countStored, "3")
+		pushTicket(env, "notes", 1, "late")
 		env.WaitForRows(countStored, "4")
 
 		env.Resume("tickets")
 
-		env.WaitForRows(countStored, "0")
-		env.AssertRows(selectStates, "paid 3;shipped 1")
-		env.AssertRows(selectTickets, "1 shipped;2 closed;3 paid")
-	}, ticketQueue("patches", patchTicket, "UPDATE last_ticket SET ticket = :id WHERE name = :state"), newTickets())
+		env.WaitForRows("SELECT id, note FROM replies ORDER BY id, note", "1 late;1 old;7 old")
+	}, ticketQueue("replies", patchTicket, "INSERT INTO replies VALUES (:id, :state)"),
+		ticketQueue("notes", patchTicket, "INSERT INTO notes VALUES (:state)"), newTickets())
 }
 
 func TestKeyedUpdateIsParkedOnlyWithItsOwnInsert(t *testing.T) {
@@ -165,8 +222,8 @@ func TestKeyedUpdateWaitsWhileItsInsertIsRetried(t *testing.T) {
 			"CREATE TABLE tickets (id bigint PRIMARY KEY, state text REFERENCES states)", "CREATE TABLE history (id bigint)")
 		env.StartWorker("a", env.Sink, nil)
 		pushTicket(env, "new", 1, "new")
-		pushTicket(env, "patches", 1, "paid")
 		pushTicket(env, "patches", 2, "paid")
+		pushTicket(env, "patches", 1, "paid")
 		env.WaitForRows("SELECT id FROM history", "2")
 
 		env.Exec("INSERT INTO states VALUES ('new')")
@@ -193,7 +250,7 @@ func TestKeyedUpdateDoesNotKeepOrphansFromBeingDropped(t *testing.T) {
 	}, ticketQueue("patches", patchTicket), inserts)
 }
 
-func TestKeyedUpdateWaitsForScanWithoutStartingOne(t *testing.T) {
+func TestKeyedUpdateBringsTheScanOfItsInserterForward(t *testing.T) {
 	testcost.Long(t, "waits for retries")
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), slowPosts("post"),
@@ -202,14 +259,28 @@ func TestKeyedUpdateWaitsForScanWithoutStartingOne(t *testing.T) {
 	startAndScan(env, "a")
 	env.WaitForStatus("both scans have ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 2 })
 	env.Do("HSET", "post:7", "likes", 1)
+	pushTicket(env, "patches", 6, "paid") // this post is never inserted
 	pushTicket(env, "patches", 7, "paid")
-	env.WaitForRows(countStored, "1")
 
-	time.Sleep(4 * time.Second) // a scan would begin after the second attempt
-	env.AssertReply("1", "EXISTS", "post:7")
-
-	env.WaitForScans()
 	env.WaitForRows("SELECT id, likes FROM post", "7 4")
+	env.WaitForRows(countStored, "0")
+}
+
+func TestStatusNamesTheScanThatAListWaitsFor(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), slowPosts("post"),
+		ticketQueue("patches", "UPDATE post SET likes = length(:state) WHERE id = :id", logTicket))
+	env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint)")
+	createHistory(env)
+	startAndScan(env, "a")
+
+	env.WaitForStatus("the list waits for a scan", func(s flush.Status) bool {
+		pushTicket(env, "patches", 6, "paid") // each wait is short, so keep starting new ones
+		return s.AwaitedScan == "post"
+	})
+
+	env.WaitForStatus("the wait is over", func(s flush.Status) bool { return s.Busy == 0 && s.AwaitedScan == "" })
 }
 
 func TestKeyedUpdateOfKeptStreamDoesNotWaitForPeriodicScan(t *testing.T) {

@@ -79,7 +79,7 @@ func TestUnfollowWaitsForLockedFollowAcrossRestart(t *testing.T) {
 	}
 }
 
-// The follow first waits for its user, and is then parked with automatic retries.
+// The follow first waits for its user, and is then parked with an automatic retry.
 func TestUnfollowWaitsForFollowWithoutParent(t *testing.T) {
 	testcost.Long(t, "waits for retries")
 	t.Parallel()
@@ -88,13 +88,38 @@ func TestUnfollowWaitsForFollowWithoutParent(t *testing.T) {
 		env.StartWorker("a", env.Sink, nil)
 		pushWaiting(env, "follow", "1:9", 1)
 		pushWaiting(env, "unfollow", "1:9", 2)
-		env.WaitForRows(countStored+" WHERE waits = 0", "1")
 
-		env.Exec("INSERT INTO users VALUES (9)")
+		env.WaitForRows("SELECT waits FROM lockkeeper_parked", "0")
+	}, follows(), unfollows())
+}
+
+// loggedUnfollows also lists the fans in the table history.
+func loggedUnfollows() flush.Mapping {
+	m := unfollows()
+	m.SQL = append(m.SQL, "INSERT INTO history SELECT count(*), :a FROM history")
+	return m
+}
+
+func TestUnfollowWithSeveralStatementsHoldsItsList(t *testing.T) {
+	testcost.Long(t, "waits for a lock")
+	t.Parallel()
+	flushtest.ForDatabases(t, []string{"PostgreSQL", "MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
+		createFollows(env)
+		createHistory(env)
+		tx := env.HoldLocks("SELECT id FROM users WHERE id = 2 FOR UPDATE")
+		env.StartWorker("a", env.Sink, nil)
+		pushWaiting(env, "follow", "1:2", 1)
+		env.Do("RPUSH", "unfollow", "1:2", "3:5")
+		env.WaitForRows(countStored, "3")
+		pushWaiting(env, "unfollow", "4:5", 4) // it is still consumed, so the next follow stays behind it
+		pushWaiting(env, "follow", "4:5", 5)
+
+		env.RequireNoError(tx.Commit())
 
 		env.WaitForRows(countStored, "0")
+		env.AssertRows(selectHistory, "1;3;4")
 		env.AssertRows(selectFollows, "4 5")
-	}, follows(), unfollows())
+	}, follows(), loggedUnfollows())
 }
 
 // Any custom SQL might insert the parent through a trigger, so the two entries could wait for each other.
@@ -103,14 +128,20 @@ func TestOrphanIsDroppedWhileItsOppositeWaits(t *testing.T) {
 	t.Parallel()
 	follow := follows()
 	follow.NoRow = flush.NoRowDrop
-	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
-		createFollows(env)
-		env.StartWorker("a", env.Sink, nil)
-		pushWaiting(env, "follow", "1:9", 1)
-		pushWaiting(env, "unfollow", "1:9", 2)
+	for name, unfollow := range map[string]flush.Mapping{"one statement": unfollows(), "several": loggedUnfollows()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				createFollows(env)
+				createHistory(env)
+				env.StartWorker("a", env.Sink, nil)
+				pushWaiting(env, "follow", "1:9", 1)
+				pushWaiting(env, "unfollow", "1:9", 2)
 
-		env.WaitForRows(countStored, "0")
-	}, follow, unfollows())
+				env.WaitForRows(countStored, "0")
+			}, follow, unfollow)
+		})
+	}
 }
 
 func TestUnfollowDoesNotWaitForPausedMapping(t *testing.T) {

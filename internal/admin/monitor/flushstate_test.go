@@ -261,3 +261,22 @@ func TestSilentWorkerFailsCheckIfItsLockLastsTooLong(t *testing.T) {
 		})
 	}
 }
+
+func TestLagBehindAScanRecommendsFollow(t *testing.T) {
+	for name, tt := range map[string]struct{ awaitedScan, want string }{
+		"a scan":         {awaitedScan: "posts", want: "set follow: true on the mapping posts"},
+		"something else": {want: "look for a long transaction"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			status := flush.Status{
+				Epoch: 1, Members: []flush.Member{{Epoch: 1, Ready: true}},
+				Busy: 3, Oldest: time.Minute, AwaitedScan: tt.awaitedScan,
+			}
+
+			f := NewFlush(FlushFile("blog.yaml", time.Second), "blog", status, lockkeeper.State{Held: true}, time.Now())
+
+			assert.Equal(t, f.State, StateBehind)
+			assert.Contains(t, f.States[0].Do.Advice, tt.want)
+		})
+	}
+}
