@@ -54,6 +54,24 @@ func (c *Expr) nextAfter(after time.Time, done int64) time.Time {
 	return time.Time{}
 }
 
+// MovedBy returns how much earlier a tick's local time is than the clock reads, because the clocks have skipped it. It
+// is 0 for any other tick. If several times have merged into the tick, the last one counts.
+func (c *Expr) MovedBy(tick time.Time) time.Duration {
+	p := c.periodAt(tick.Unix())
+	if c.everyHour || p.start != tick.Unix() {
+		return 0
+	}
+
+	gapStart := p.start + c.periodAt(p.start-1).offset
+	gapEnd := p.start + p.offset
+	last := gapEnd
+	for local, ok := c.fit(gapStart, gapEnd+1); ok; local, ok = c.fit(local+1, gapEnd+1) {
+		last = local
+	}
+
+	return time.Duration(gapEnd-last) * time.Second
+}
+
 func (c *Expr) instant(at int64) time.Time { return time.Unix(at, 0).In(c.location) }
 
 // skips reports whether a gap in local time, from one time to another, contains a time after done that
