@@ -152,6 +152,10 @@ func TestTriggerWaitsForRunUnderFormerName(t *testing.T) {
 		time.Sleep(30 * time.Second)
 
 		runs.assertNew(t, "a 1m0s@1m0s, b !1m2s@1m20s")
+		run := jobStatus(t, b.scheduler).Latest
+		require.NotEqual(t, run, nil)
+		assert.Equal(t, run.Started.Sub(run.Scheduled).Round(time.Second), 18*time.Second, "the wait counts as delay")
+		assert.Equal(t, run.Ended.Sub(run.Started).Round(time.Second), time.Second)
 	})
 }
 

@@ -32,20 +32,15 @@ func (r *runner) runGuarded(ctx context.Context) error {
 		return r.competeWithSlot(ctx, run)
 	}
 
-	return r.compete(ctx, r.runIfDue)
+	return r.compete(ctx, r.runGuardedIfDue)
 }
 
 // competeWithSlot competes for the run of a job with a semaphore. It waits for the slot before the lock, unless the
 // previous run has to be settled first.
 func (r *runner) competeWithSlot(ctx context.Context, run plannedRun) error {
-	step := r.runIfDue
-	if r.former != nil {
-		step = r.runIfDueUnderBothNames
-	}
-
 	switch {
-	case !run.unsettledFormer.IsZero(): // settling it needs both locks, so step gets the slot afterwards
-		return r.compete(ctx, step)
+	case !run.unsettledFormer.IsZero(): // settling it needs both locks, so the run gets its slot afterwards
+		return r.compete(ctx, r.runGuardedIfDue)
 	case !run.unsettled.IsZero(): // wait for the previous run now, and for a slot in the next call
 		return r.compete(ctx, r.settleOnly)
 	}
@@ -60,7 +55,7 @@ func (r *runner) competeWithSlot(ctx context.Context, run plannedRun) error {
 		return nil
 	}
 
-	return r.compete(ctx, step)
+	return r.compete(ctx, r.runGuardedIfDue)
 }
 
 // settleOnly is a lockedStep that settles the previous run, but starts none.
