@@ -48,6 +48,7 @@ jobs:
   - name: report
     cron: "30 2 * * *"
     shell: |
+      set -e
       cd "/srv/Bücher"
       ./report
 `

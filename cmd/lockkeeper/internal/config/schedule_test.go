@@ -41,7 +41,7 @@ func TestParseScheduleReadsFullConfig(t *testing.T) {
 		{
 			Name: "sync", When: schedule.Every(5 * time.Minute), Leader: true,
 			Timeout: 4*time.Minute - 11*time.Second, MaxHold: 4 * time.Minute,
-			Args: []string{"sh", "-c", "date\nrsync -a a/ b/\n"}, Grace: 10 * time.Second, Location: berlin,
+			Args: []string{"sh", "-c", "set -e\nrsync -a a/ b/\n"}, Grace: 10 * time.Second, Location: berlin,
 		},
 		{
 			Name: "tokyo", When: schedule.Cron("@daily", tokyo),

@@ -144,6 +144,7 @@ func testLogs(t *testing.T, url string) {
     retries: 1
     retry_pause: 0s
     shell: |
+      set +e
       [ -e OUT.go ] && { echo again; exit; }
       printf '\033[2Jbegun' >&2; until [ -e OUT.go ]; do sleep 0.05; done; echo; exit 1
   - {name: floods, every: 24h, shell: "seq 30000; ` + forever + `"}

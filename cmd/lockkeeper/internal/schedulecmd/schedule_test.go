@@ -261,6 +261,7 @@ func TestJobGetsEnvironmentAndRecordsOutputAndOutcome(t *testing.T) {
     dir: /
     env: {WHO: ann, LOCKKEEPER_NAME: nobody}
     shell: |
+      set -e
       echo "$WHO in $(pwd) for $LOCKKEEPER_SCHEDULED $LOCKKEEPER_NAME $LOCKKEEPER_FENCE $LOCKKEEPER_OWNER" > OUT
       printf 'to out\r\nno end'
       echo "to err" >&2
@@ -605,6 +606,7 @@ func TestShutdownDoesNotFailACommandThatHasExited(t *testing.T) {
 	f := newFleet(t, `  - name: tunnel
     every: 100000h
     shell: |
+      set -e
       setsid sh -c '
         echo begun >> OUT
         while kill -0 $0; do sleep 0.1; done

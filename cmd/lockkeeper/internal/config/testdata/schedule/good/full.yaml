@@ -18,7 +18,7 @@ jobs:
     every: 5m
     leader: true
     shell: |
-      date
+      set -e
       rsync -a a/ b/
     max_hold: 4m
   - name: tokyo
