@@ -96,6 +96,10 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 	}
 	src := &source{path: file, text: text, parse: parse}
 	located, _ := locateCrontab(file, o)
+	if name == "" && isGenericName(located.Name) {
+		src.genericName = located.Name
+	}
+
 	mayBeCommentedOut := len(config.Entries(text)) == 0 && bytes.ContainsRune(text, '#')
 	if mayBeCommentedOut && located.Name != "" {
 		src.recallPrevious = func(ctx context.Context) error {

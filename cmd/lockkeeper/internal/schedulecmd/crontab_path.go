@@ -36,6 +36,9 @@ func isCronFile(patterns []string, path string) bool {
 
 func hasUserColumn(path string) bool { return isCronFile(cronFiles[:2], path) }
 
+// isGenericName reports whether unrelated applications are likely to derive this schedule name from their crontabs.
+func isGenericName(name string) bool { return name == "crontab" || name == "cron" || name == "root" }
+
 // applyPathDefaults sets the options that a crontab's location implies, as cron does.
 func applyPathDefaults(o *config.Crontab, path string) {
 	dir, base := filepath.Dir(path), filepath.Base(path)
@@ -173,6 +176,10 @@ func cronWarning(s *config.Schedule, isSame bool) string {
 
 	moved := "/etc/lockkeeper/" + s.Name + ".crontab"
 	flags := "--" + crontabFlag + " " + text.ShellWord(moved)
+	if isGenericName(s.Name) {
+		flags += " --" + crontabNameFlag + " " + s.Name
+	}
+
 	if o.HasUsers {
 		flags += " --" + crontabUsersFlag
 	}

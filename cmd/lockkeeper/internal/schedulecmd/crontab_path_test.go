@@ -110,17 +110,17 @@ func TestMoveCrontabAwayFromCron(t *testing.T) {
 	}
 	const script = `set -e; mount -t tmpfs none /etc; mount -t tmpfs none /var/spool; echo root:x:0:0::/: >/etc/passwd
 mkdir -p /etc/lockkeeper "${1%/*}"; echo "$2" >"$1"
-"$0" schedule check --crontab "$1"; echo ----
+"$0" schedule check --crontab "$1" $5; echo ----
 mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 
-	for _, tt := range []struct{ path, line, moved, flag, more string }{
+	for _, tt := range []struct{ path, line, name, moved, flag, more string }{
 		{
 			path: "/etc/cron.d/reports", line: "@yearly root report",
 			moved: "/etc/lockkeeper/reports.crontab", flag: " --crontab-users",
 		},
 		{
-			path: "/etc/crontab", line: "@yearly root report",
-			moved: "/etc/lockkeeper/crontab.crontab", flag: " --crontab-users",
+			path: "/etc/crontab", line: "@yearly root report", name: "--name crontab",
+			moved: "/etc/lockkeeper/crontab.crontab", flag: " --name crontab --crontab-users",
 		},
 		{
 			path: "/var/spool/cron/crontabs/ann", line: "@yearly report",
@@ -130,7 +130,7 @@ mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 	} {
 		t.Run(tt.path, func(t *testing.T) {
 			program := clitest.Command(t, []string{"TZ=UTC"})
-			cmd := exec.Command("unshare", "--mount", "sh", "-c", script, program.Path, tt.path, tt.line, tt.moved, tt.flag)
+			cmd := exec.Command("unshare", "--mount", "sh", "-c", script, program.Path, tt.path, tt.line, tt.moved, tt.flag, tt.name)
 			cmd.Env = program.Env
 
 			r := clitest.RunCommand(t, cmd)

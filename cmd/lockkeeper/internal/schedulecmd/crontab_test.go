@@ -83,6 +83,25 @@ func TestCheckValidatesCrontabFlags(t *testing.T) {
 	check("--crontab", file+"x").Assert(t, cli.ExitUsage, "", "--crontab "+file+"x: no such file or directory")
 }
 
+func TestGenericCrontabNeedsAName(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	for base, name := range map[string]string{"crontab": "crontab", "cron.txt": "cron", "root.crontab": "root"} {
+		t.Run(base, func(t *testing.T) {
+			file := clitest.WriteFile(t, base, "CRON_TZ=UTC\n@yearly date\n")
+			run := func(command string) clitest.Result {
+				return clitest.Run(t, append(strings.Fields("schedule "+command), "--crontab", file, "--redis", server.URL())...)
+			}
+
+			advice := "pass --name " + name + " to keep an existing schedule"
+			run("check").Assert(t, cli.ExitUsage, "", advice)
+			run("run").Assert(t, cli.ExitUsage, "", advice)
+			run("check --name "+name).Assert(t, cli.ExitOK, "schedule "+name+": ", "")
+			run("ls").Assert(t, cli.ExitOK, " --name "+name, "")
+		})
+	}
+}
+
 func TestCheckReadsUTF16Crontab(t *testing.T) {
 	t.Parallel()
 	var encoded []byte

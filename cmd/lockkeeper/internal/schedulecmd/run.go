@@ -69,7 +69,7 @@ func runCommand(a *cli.App) *cobra.Command {
 				return cli.Usagef("--spread %s: must not be negative", o.spread)
 			}
 
-			src, err := readSource(a, c)
+			src, err := readSourceToRun(a, c)
 			if err != nil {
 				return err
 			}
