@@ -232,6 +232,10 @@ func withCronDefaults(job *config.Command) (*config.Command, error) {
 
 	here.Env = append(env, job.Env...)
 	here.Dir, _ = lookupVariable(here.Env, "HOME")
+	if chosen, _ := lookupVariable(job.Env, "HOME"); chosen != "" { // a host that lacks it leaves the job to the others
+		return &here, nil
+	}
+
 	if _, err := os.Stat(here.Dir); err != nil { // system users may have no home directory
 		here.Dir = "/"
 	}

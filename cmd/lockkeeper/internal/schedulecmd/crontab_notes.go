@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 )
 
-// noteMissingHomes adds a note for each home directory in which entries can't run.
+// noteMissingHomes adds a note for each account whose entries run in /, because it has no home directory.
 func noteMissingHomes(s *config.Schedule) {
 	isNoted := make(map[string]bool)
 	for i := range s.Jobs {

@@ -1,6 +1,7 @@
 package schedulecmd
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // The program runs with a private /etc, like that of a container that mounts its host's /etc/localtime.
@@ -43,15 +46,32 @@ func TestMountedZoneFileStopsOnlyANewSchedule(t *testing.T) {
 	})
 }
 
-func TestMissingHomeIsNotedByCheckAndAtStartup(t *testing.T) {
+func TestEntryWaitsForTheHomeThatItsCrontabSets(t *testing.T) {
+	testcost.Long(t, "the scheduler looks for the directory every 5 s")
 	t.Parallel()
-	missing := filepath.Join(t.TempDir(), "missing")
-	file := clitest.WriteFile(t, "app.crontab", "CRON_TZ=UTC\nHOME=/\n@yearly true 1\nHOME="+missing+"\n@yearly true 2\n@yearly true 3\n")
+	f := newCrontabFixture(t)
+	home := filepath.Join(t.TempDir(), "uploads")
+
+	_, job := f.deploy(thisVersion, "HOME="+home, "@yearly touch ran")
+	f.run("schedule check").Assert(t, cli.ExitOK, "the working directory "+home+" isn't on this host", "")
+	redistest.WaitFor(t, "the health check reports the missing directory", func() bool {
+		return strings.Contains(f.run("schedule ls --check").Stdout, "JOB CAN'T RUN")
+	})
+
+	require.NoError(t, os.Mkdir(home, 0o700))
+	redistest.WaitFor(t, "the entry runs", func() bool { return f.run("schedule trigger --wait "+job.Name).Code == cli.ExitOK })
+	_, err := os.Stat(filepath.Join(home, "ran"))
+	assert.NoError(t, err)
+}
+
+func TestEmptyHomeIsNotedByCheckAndAtStartup(t *testing.T) {
+	t.Parallel()
+	file := clitest.WriteFile(t, "app.crontab", "CRON_TZ=UTC\nHOME=/\n@yearly true 1\nHOME=\n@yearly true 2\n@yearly true 3\n")
 
 	check := clitest.Run(t, "schedule", "check", "--crontab", file)
 	scheduler := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", redistest.Start(t).URL())
 
-	check.Assert(t, cli.ExitOK, `app.crontab:5: entries with HOME="`+missing+`" run in /`, "")
+	check.Assert(t, cli.ExitOK, `app.crontab:5: entries with HOME="" run in /`, "")
 	assert.Equal(t, strings.Count(check.Stdout, "note:"), 1)
 	scheduler.WaitForLog("app.crontab:5: entries with HOME=")
 }
