@@ -25,10 +25,11 @@ var setupCommands = []string{"cd", "test", "[", "sleep", "export"}
 
 // A jobLine is the crontab line that defines a job.
 type jobLine struct {
-	number  int
-	id      string // the line, with single spaces between the time fields
-	command string // without its input
-	name    string // from the comment above it, or ""
+	number   int
+	id       string // the line, with single spaces between the time fields
+	command  string // without its input
+	name     string // from the comment above it, or ""
+	nameLine int    // the number of that comment's line
 }
 
 // A CronLine identifies a crontab entry's job and distinguishes it from those of identical lines. It contains neither
@@ -124,7 +125,7 @@ func (r *crontabReader) checkNames() {
 		}
 
 		if other, isTaken := lines[l.name]; isTaken && other != l.number {
-			r.failAt(l.number-1, 1, fmt.Sprintf("duplicate job name %s, also used by the entry on line %d", l.name, other))
+			r.failAt(l.nameLine, 1, fmt.Sprintf("duplicate job name %s, also used by the entry on line %d", l.name, other))
 			continue
 		}
 

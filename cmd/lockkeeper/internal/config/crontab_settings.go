@@ -11,10 +11,27 @@ import (
 )
 
 // settingsComment matches a comment such as "# lockkeeper: name=report timeout=30m", but not one that is prose.
-var settingsComment = regexp.MustCompile(`^[ \t]*#[ \t]*lockkeeper:[ \t]*(\w+[ \t]*=.*)`)
+var settingsComment = regexp.MustCompile(`^[ \t]*#[ \t]*(?i:lockkeeper):[ \t]*(\w+[ \t]*=.*)`)
 
-// readSettings applies the comment directly above an entry, and returns the name that it sets, or "". It looks no
-// further up, because the name of an entry that is commented out would then pass to the next one.
+// ansibleMarker matches the comment by which Ansible's cron module finds an entry. It takes the next line for that entry,
+// so a settings comment in between would be overwritten with a second copy.
+var ansibleMarker = regexp.MustCompile(`^[ \t]*#Ansible:`)
+
+// isFirstMarker reports whether the current line is an Ansible marker that directly follows r.above.
+func (r *crontabReader) isFirstMarker() bool {
+	return ansibleMarker.MatchString(r.line) && r.aboveNumber == r.number-1
+}
+
+// updateAbove makes the current line the one above the next. It looks past one Ansible marker, but no further up, because
+// the name of an entry that is commented out would then pass to the next one.
+func (r *crontabReader) updateAbove() {
+	if !r.isFirstMarker() {
+		r.above = r.line
+		r.aboveNumber = r.number
+	}
+}
+
+// readSettings applies the comment above an entry, and returns the name that it sets, or "".
 func (r *crontabReader) readSettings(c *Command) (name string) {
 	match := settingsComment.FindStringSubmatch(r.above)
 	if match == nil {
@@ -28,7 +45,7 @@ func (r *crontabReader) readSettings(c *Command) (name string) {
 		var word string
 		word, rest = cutField(rest)
 		key, value, hasValue := strings.Cut(word, "=")
-		at := &node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value, Line: r.number - 1, Column: column}
+		at := &node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value, Line: r.aboveNumber, Column: column}
 		switch e := (entry{key, at, at}); {
 		case !hasValue || strings.ContainsAny(value, `"',`):
 			r.fail(at, "expected settings such as name=report timeout=30m, without quotes, commas or spaces around =")
@@ -56,9 +73,9 @@ func (r *crontabReader) readSettings(c *Command) (name string) {
 // entryStart matches the start of an entry, even if it is commented out.
 var entryStart = regexp.MustCompile(`^[ \t#]*-?[\d*@~]`)
 
-// noteStraySettings points out a settings comment on the previous line that has no effect.
+// noteStraySettings points out a settings comment above the current line that has no effect.
 func (r *crontabReader) noteStraySettings() {
-	if settingsComment.MatchString(r.above) && !entryStart.MatchString(r.line) {
-		r.note("the lockkeeper: comment above this line is ignored; move it directly above its entry")
+	if settingsComment.MatchString(r.above) && !entryStart.MatchString(r.line) && !r.isFirstMarker() {
+		r.note("the lockkeeper: comment above this line is ignored; move it directly above its entry, or above the entry's #Ansible: line")
 	}
 }

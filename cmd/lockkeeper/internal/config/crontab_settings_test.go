@@ -26,6 +26,35 @@ func TestCrontabCommentSetsNameAndLimits(t *testing.T) {
 	assert.Len(t, s.Notes, 0)
 }
 
+func TestCrontabCommentVariantsApply(t *testing.T) {
+	for name, above := range map[string]string{
+		"capitalized":            "# Lockkeeper: name=pay",
+		"upper case":             "#LOCKKEEPER: name=pay",
+		"above Ansible's marker": "# lockkeeper: name=pay\n#Ansible: payments",
+		"below Ansible's marker": "#Ansible: payments\n# lockkeeper: name=pay",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := mustParseCrontab(t, above+"\n0 3 * * * echo pay\n#Ansible: next\n@daily next", Crontab{})
+
+			assert.Equal(t, s.Jobs[0].Name, "pay")
+			assertPrefix(t, s.Jobs[1].Name, "next-")
+			assert.Len(t, s.Notes, 0)
+		})
+	}
+}
+
+func TestCrontabErrorsPointPastAnsibleMarker(t *testing.T) {
+	for settings, want := range map[string]string{"retries=3": "ann:3:15: unknown setting", "name=a": "ann:3:1: duplicate job name"} {
+		t.Run(settings, func(t *testing.T) {
+			text := "# lockkeeper: name=a\n@daily x\n# lockkeeper: " + settings + "\n#Ansible: y\n@daily y"
+
+			_, err := ParseCrontab([]byte(text), "ann", Crontab{Name: "ann", Location: time.UTC})
+
+			assert.ErrorContains(t, err, want)
+		})
+	}
+}
+
 func TestCrontabCommentsThatRenameNothing(t *testing.T) {
 	const entry, derived = "0 3 * * * echo pay", "echo-96f6ed74"
 	for _, tt := range []struct {
@@ -36,6 +65,9 @@ func TestCrontabCommentsThatRenameNothing(t *testing.T) {
 		{name: "the derived name", above: "# lockkeeper: name=" + derived},
 		{name: "only a limit", above: "# lockkeeper: timeout=1h"},
 		{name: "entry that is commented out", above: "# lockkeeper: name=retired\n# 0 4 * * * echo b"},
+		{name: "capitalized prose", above: "# Lockkeeper: runs these with TTL=10s"},
+		{name: "entry that Ansible has disabled", above: "# lockkeeper: name=retired\n#Ansible: b\n#0 4 * * * echo b\n#Ansible: pay"},
+		{name: "two Ansible markers", above: "# lockkeeper: name=retired\n#Ansible: b\n#Ansible: pay", wantNotes: 1},
 		{name: "blank line between", above: "# lockkeeper: name=pay\n", wantNotes: 1},
 		{name: "variable between", above: "# lockkeeper: name=pay\nA=1", wantNotes: 1},
 		{name: "two comments", above: "# lockkeeper: name=pay\n# lockkeeper: timeout=1h", wantNotes: 1},
