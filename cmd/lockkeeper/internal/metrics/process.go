@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"time"
 
@@ -64,8 +65,8 @@ func Listen(ctx context.Context, log *slog.Logger, address string, conn Conn, pr
 
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err != nil {
-		return nil, cli.Usagef("--metrics %s: %w; use a local address with a free port, such as --metrics %s",
-			cli.QuoteArg(address), reasonOf(err), exampleAddress)
+		return nil, cli.Exit(listenExitCode(err), fmt.Errorf("--metrics %s: %w; use a local address with a free port, such as --metrics %s",
+			cli.QuoteArg(address), reasonOf(err), exampleAddress))
 	}
 
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{Prefix: prefix, Logger: slog.New(slog.DiscardHandler)})
@@ -95,6 +96,17 @@ func (p *Process) serve(log *slog.Logger, listener net.Listener, ready func() er
 		}
 	})
 	log.Debug("serves metrics", "url", "http://"+listener.Addr().String()+"/metrics")
+}
+
+// listenExitCode tells a service manager whether to restart the process. The port may become free, and the host may get
+// the address, but a malformed address or a privileged port needs a change of configuration.
+func listenExitCode(err error) int {
+	_, isFromKernel := errors.AsType[*os.SyscallError](err)
+	if isFromKernel && !errors.Is(err, os.ErrPermission) {
+		return cli.ExitUnavailable
+	}
+
+	return cli.ExitUsage
 }
 
 // reasonOf returns the error without the address, because the message already has it.

@@ -6,9 +6,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"syscall"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -71,4 +74,22 @@ func TestProcessOutlivesItsListener(t *testing.T) {
 
 	assert.Contains(t, log.String(), "the metrics server has failed")
 	assert.Contains(t, log.String(), "broken")
+}
+
+func TestListenExitCodeSaysWhetherARestartCanHelp(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		cause error
+		want  int
+	}{
+		{name: "busy port", cause: os.NewSyscallError("bind", syscall.EADDRINUSE), want: cli.ExitUnavailable},
+		{name: "address not assigned yet", cause: os.NewSyscallError("bind", syscall.EADDRNOTAVAIL), want: cli.ExitUnavailable},
+		{name: "privileged port", cause: os.NewSyscallError("bind", syscall.EACCES), want: cli.ExitUsage},
+		{name: "malformed address", cause: &net.AddrError{Err: "missing port in address"}, want: cli.ExitUsage},
+		{name: "unknown host", cause: &net.DNSError{IsNotFound: true}, want: cli.ExitUsage},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, listenExitCode(&net.OpError{Op: "listen", Err: tt.cause}), tt.want)
+		})
+	}
 }

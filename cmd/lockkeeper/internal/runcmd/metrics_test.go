@@ -62,7 +62,7 @@ func TestRunFailsEarlyIfMetricsAddressIsInUse(t *testing.T) {
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--metrics", server.Addr(), "x", "--", "echo", "never")
 
 	const reason = "bind: address already in use; use a local address with a free port"
-	r.Assert(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": `+reason)
+	r.Assert(t, cli.ExitUnavailable, "", `lockkeeper: --metrics "`+server.Addr()+`": `+reason)
 	assert.Equal(t, r.Stdout, "")
 	assert.Equal(t, server.Do(t, "DBSIZE").(int64), 0)
 }
