@@ -29,7 +29,8 @@ func logsCommand(a *cli.App) *cobra.Command {
 		Use:   "logs SCHEDULE/JOB",
 		Short: "Show the output of a job's current or last run",
 		Long: `Show the output of a job's current run, or of its last run if the job is idle. This works from any
-host. The job's standard output and standard error are interleaved, and appear within two seconds.
+host. Output appears within two seconds. The job's standard output and standard error are merged,
+but the order between the two streams isn't kept; to keep it, add 2>&1 to the shell command.
 Control characters are escaped. Status messages about the run go to standard error.
 
 For each job, Redis stores the last 64 KiB of the 10 most recent runs that produced output, up to
