@@ -81,7 +81,7 @@ func TestRunRejectsInvalidUsage(t *testing.T) {
 		"--wait -1s x -- ls":              "--wait -1s: must not be negative",
 		"--wait 5 x -- ls":                `--wait "5": expected a duration such as 5s, 10m or 1h; see lockkeeper run --help`,
 		"--wait 10min x -- ls":            `--wait "10min": expected a duration such as`,
-		"--conflict-exit-code no x -- ls": "invalid syntax; see lockkeeper run --help",
+		"--conflict-exit-code no x -- ls": "must be an integer; see lockkeeper run --help",
 		"--wait 1ms x -- ls":              "--wait 1ms: must be 0 or at least 100ms",
 		"--on-lost stop x -- ls":          `--on-lost "stop": must be terminate or ignore`,
 
