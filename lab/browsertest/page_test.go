@@ -265,6 +265,14 @@ func TestOutageShowsLastKnownState(t *testing.T) {
 		assert.Equal(t, got, want, path, body)
 	}
 
+	// The circuit breaker has opened, so the error also quotes the failure that opened it.
+	var warning string
+	redistest.WaitFor(t, "the warning has both errors", func() bool {
+		warning = evaluate(t, tab, "verdict.innerText")
+		return strings.Contains(warning, "before this attempt was sent: ")
+	})
+	assert.Equal(t, strings.Count(warning, "goredisconn"), 1, warning)
+
 	env.Server.Resume()
 	waitUntil(t, tab, "the page recovers", `document.body.className === ""`)
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -25,7 +26,9 @@ func (e *UnsentError) Error() string {
 		return fmt.Sprintf("%v, before this attempt was sent", e.Err)
 	}
 
-	return fmt.Sprintf("%v, before this attempt was sent: %v", e.Err, e.Failure)
+	adapter, _, _ := strings.Cut(e.Err.Error(), ": ") // script.ContextError starts both errors with this name
+	failure := strings.TrimPrefix(e.Failure.Error(), adapter+": ")
+	return fmt.Sprintf("%v, before this attempt was sent: %s", e.Err, failure)
 }
 
 func (e *UnsentError) Unwrap() []error {
