@@ -47,6 +47,7 @@ mappings:
 			perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(dashboard, ownSite, "/flush/shop")))
 			waitUntil(t, tab, "each entry has a button", `document.querySelectorAll("#parked button").length === 2`)
 			waitUntil(t, tab, "the page fits a phone", fitsPhone)
+			assert.NotContains(t, evaluate(t, tab, "parked.innerText"), "intended amount", "these entries are no counters")
 			_, err = db.Exec("INSERT INTO orders VALUES (1, 'new'), (2, 'shipped')")
 			require.NoError(t, err)
 
@@ -84,6 +85,7 @@ mappings:
 	redis.Do(t, "SET", "hits:8", "5")
 	perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(serveWithUsers(t, redis), ownSite, "/flush/counters")))
 	waitForText(t, tab, "A retry uses the stored value")
+	waitForText(t, tab, "add the intended amount to the counter again, and drop this entry")
 
 	pressButton(t, tab, "Retry")
 
