@@ -144,6 +144,16 @@ func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error
 // Queues is like [Client.List], but also reports the length of each wait queue. Waiters is nil. A pattern without
 // wildcards is looked up directly, without a scan.
 func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, error] {
+	return c.listQueues(ctx, match, func(q *Queue) bool { return q.Held })
+}
+
+// QueuesWithLost is like [Client.Queues], but also yields the locks that are closed because Redis lost them. See
+// State.LostFence.
+func (c *Client) QueuesWithLost(ctx context.Context, match string) iter.Seq2[Queue, error] {
+	return c.listQueues(ctx, match, func(q *Queue) bool { return q.Held || q.LostFence.Valid() })
+}
+
+func (c *Client) listQueues(ctx context.Context, match string, isListed func(*Queue) bool) iter.Seq2[Queue, error] {
 	if !strings.ContainsAny(match, `*?[\`) {
 		return func(yield func(Queue, error) bool) {
 			q, err := c.Queue(ctx, match, 0)
@@ -152,14 +162,14 @@ func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, erro
 				return
 			}
 
-			if q.Held {
+			if isListed(&q) {
 				yield(q, nil)
 			}
 		}
 	}
 
 	read := func(page []string) ([]Queue, error) { return c.queues(ctx, page, 0) }
-	return listHeld(ctx, c, match, read, func(q *Queue) bool { return q.Held })
+	return listHeld(ctx, c, match, read, isListed)
 }
 
 // QueuesOf is like [Client.Queue] for several locks, fetched 100 per request. Free locks are included, and Waiters is

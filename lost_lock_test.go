@@ -292,6 +292,19 @@ func TestClosedLockNamesNoHolder(t *testing.T) {
 			t.Errorf("List yielded %+v, want nothing", listed)
 		}
 
+		for _, match := range []string{"*", "orders"} {
+			for listed := range env.client.Queues(t.Context(), match) {
+				t.Errorf("Queues(%q) yielded %+v, want nothing", match, listed)
+			}
+
+			var fences []lockkeeper.Fence
+			for listed, err := range env.client.QueuesWithLost(t.Context(), match) {
+				require.NoError(t, err)
+				fences = append(fences, listed.LostFence)
+			}
+			assert.SliceEqual(t, fences, []lockkeeper.Fence{env.lease.Fence()}, match)
+		}
+
 		var held *lockkeeper.HeldError
 		require.True(t, errors.As(errOf(env.otherLock.Try(t.Context())), &held), "Try must fail with a HeldError")
 		assert.True(t, held.Lost, "the error must report the loss")

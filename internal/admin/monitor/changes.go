@@ -14,10 +14,10 @@ import (
 const (
 	EventHeld       = "held"        // already held at the first poll
 	EventTaken      = "taken"       // it was free, or had a free slot
-	EventReleased   = "released"    // released or broken before its TTL expired
+	EventReleased   = "released"    // released, broken or deleted before its TTL expired
 	EventHandedOver = "handed_over" // passed to another holder
 	EventLost       = "lost"        // expired because it wasn't renewed
-	EventGone       = "gone"        // it is free, but the reason is unknown
+	EventGone       = "gone"        // the hold has ended, and may have expired
 	EventNoAnswer   = "no_answer"
 	EventAnswers    = "answers"
 )
@@ -53,8 +53,8 @@ func (e *Event) lineWithoutName(describe func(lockkeeper.Holder) string) string 
 		return fmt.Sprintf("is held by %s, for %s", describe(e.now), text.Duration(text.FromSeconds(e.Holder.HeldSeconds)))
 	case EventTaken:
 		return "was acquired by " + describe(e.now)
-	case EventReleased:
-		return "was released by " + HolderName(e.then)
+	case EventReleased, EventGone: // a poll can't tell a release from a break or a data loss
+		return "is no longer held by " + HolderName(e.then)
 	case EventHandedOver:
 		return fmt.Sprintf("was handed off from %s to %s", HolderName(e.then), describe(e.now))
 	case EventLost:
@@ -68,12 +68,6 @@ func (e *Event) lineWithoutName(describe func(lockkeeper.Holder) string) string 
 		}
 
 		return lost
-	case EventGone:
-		if IsSharer(e.then) {
-			return "is no longer held by " + HolderName(e.then)
-		}
-
-		return "is free; last held by " + HolderName(e.then)
 	case EventNoAnswer:
 		return e.Error
 	}

@@ -68,11 +68,6 @@ func NewLock(q *lockkeeper.Queue) Lock {
 	return l
 }
 
-// DescribeClosed explains a lock that has a LostFence.
-func DescribeClosed(q *lockkeeper.Queue) string {
-	return text.QuoteName(q.Name) + " is closed for up to " + text.Duration(q.Left) + ": Redis lost the lock, and its holder may still be working"
-}
-
 func newLockHolder(q *lockkeeper.Queue, hold lockkeeper.Hold) *LockHolder {
 	h := hold.Holder
 	shown := &LockHolder{LeaseSeconds: text.Seconds(hold.Left), Foreign: h.Foreign, Sharing: Sharing{h.Reader, h.Slots}, Ticket: IsTicket(h)}
@@ -141,6 +136,11 @@ func WaitsFor(q *lockkeeper.Queue, w lockkeeper.Waiter) time.Duration {
 // HeldLocks yields the held locks whose names match a pattern, skipping keys that only resemble locks. It identifies
 // foreign holders.
 func HeldLocks(ctx context.Context, locks *lockkeeper.Client, pattern string) iter.Seq2[lockkeeper.Queue, error] {
+	return identifyLocks(ctx, locks, locks.Queues(ctx, pattern))
+}
+
+// identifyLocks yields those of the keys that are locks, with the names of their foreign holders.
+func identifyLocks(ctx context.Context, locks *lockkeeper.Client, keys iter.Seq2[lockkeeper.Queue, error]) iter.Seq2[lockkeeper.Queue, error] {
 	return func(yield func(lockkeeper.Queue, error) bool) {
 		reader := foreign.NewReader(locks)
 		var unnamed []*lockkeeper.Queue
@@ -150,7 +150,7 @@ func HeldLocks(ctx context.Context, locks *lockkeeper.Client, pattern string) it
 			unnamed = nil
 			return !slices.ContainsFunc(page, func(q *lockkeeper.Queue) bool { return !yield(*q, nil) })
 		}
-		for q, err := range locks.Queues(ctx, pattern) {
+		for q, err := range keys {
 			wantsMore := true
 			switch {
 			case err != nil:

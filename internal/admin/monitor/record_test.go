@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -33,6 +34,33 @@ func TestTruncatedLockListRecordsNoChanges(t *testing.T) {
 	assert.Equal(t, update(200, "c"), 1, "a and b may still be held")
 	assert.Equal(t, update(1, "c"), 1, "the previous list was truncated")
 	assert.Equal(t, update(0), 2, "c was released")
+}
+
+func TestLockChangesAreRepeatsOnlyForOneHolder(t *testing.T) {
+	var r record
+	r.add(Change{Kind: "flush", Name: "views"})
+	for holder := range 2 * maxChanges {
+		r.addLockChange(now, "orders", "was acquired by web-"+strconv.Itoa(holder))
+	}
+
+	r.addLockChange(now, "orders", "was acquired by web-198")
+
+	assert.Len(t, r.changes, maxChangesPerLock+1, "the flush job's change must stay")
+	assert.Equal(t, r.changes[0].Times, 2)
+	assert.Equal(t, r.changes[1].Text, "was acquired by web-199")
+	assert.Equal(t, r.changes[1].Times, 1)
+}
+
+func TestPausesOfTwoUsersAreSeparateChanges(t *testing.T) {
+	var r record
+	for i, pauses := range [][]flush.Pause{nil, {{By: "ann"}}, nil, {{By: "bob"}}} {
+		status := flush.Status{Pauses: pauses, Members: []flush.Member{{Epoch: 1}}}
+		r.updateStates(overviewOf(NewFlush(Origin{}, "views", status, lockkeeper.State{Held: true}, now)), i == 0)
+	}
+
+	assert.Len(t, r.changes, 3)
+	assert.Contains(t, r.changes[0].Text, "bob")
+	assert.Equal(t, r.changes[0].Times, 1)
 }
 
 func TestSampleMarksUnknownValues(t *testing.T) {

@@ -24,7 +24,7 @@ func (h *handler) status(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 	if limit, ok := parseLimit(w, r, "limit", 1000, 10_000); ok {
-		locks, _ := h.readLocks(r, cmp.Or(r.FormValue("match"), "*"), limit)
+		locks, _ := h.readLocks(r, h.collector.Match, cmp.Or(r.FormValue("match"), "*"), limit)
 		send(w, locks)
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 const breakPattern = "api/v1/locks/{name}/break"
 
+const reopenWarning = "Reopen it sooner only if you are sure that the holder has stopped. Otherwise, it runs concurrently with the next holder."
+
 // A holderList is a possibly truncated list of a lock's holders.
 type holderList struct {
 	First []monitor.LockHolder
@@ -35,6 +37,9 @@ func firstHolders(l monitor.Lock, limit int) holderList {
 func lockButtons(name string, l *monitor.Lock) []button {
 	to := newTarget(breakPattern, name)
 	switch {
+	case l.IsLost():
+		to.Query.Set("fence", l.LostFence)
+		return []button{{"Reopen...", to, true}}
 	case len(l.Holders) > 1:
 		to.Query.Set("all", "true")
 		return []button{{"Break all...", to, true}}
@@ -63,7 +68,12 @@ func confirmBreak(ctx context.Context, h *handler, req *actionRequest) (*confirm
 	name, holds := text.QuoteName(lock.Name), monitor.Holds(&lock)
 	switch {
 	case lock.LostFence.Valid():
-		return &confirmation{Title: monitor.DescribeClosed(&lock) + "."}, nil
+		return &confirmation{
+			Title:  fmt.Sprintf("Reopen %s?", name),
+			Facts:  []string{monitor.DescribeClosed(&lock) + ". " + describeNextWaiter(&lock), reopenWarning},
+			Button: "Reopen the lock",
+			Fence:  lock.LostFence.String(),
+		}, nil
 	case !lock.Held:
 		return &confirmation{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
 	case lock.Holder.Foreign:

@@ -148,6 +148,31 @@ func TestBreakButtonsRevokeOneOrAllHolders(t *testing.T) {
 		press("Break all leases", 1).requireText("was revoked from 4 holders", "the lock is now free")
 }
 
+func TestPagesShowLostLocks(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	for _, name := range []string{"a", "b", "c", "d"} {
+		s.redis.Do(t, "SET", "lockkeeper:"+name, "lk1:lost.owner:7:1:", "PX", "3600000") // see lua/lost.lua
+	}
+
+	for _, path := range []string{"/", "/locks"} {
+		s.open(path).requireText("LOCK LOST", "several locks are closed (a, b, c and more)", `href="./locks/d"`)
+	}
+	s.open("/api/v1/status").requireText(`"state":"LOCK LOST"`, `"locks":{"held":0,"waiting":0,"list":[]}`)
+	assert.Equal(t, s.open("/api/v1/locks").body, "[]\n", "like ls, the API lists only held locks")
+	code, _ := s.request(http.MethodGet, baseURL+"/check/")
+	assert.Equal(t, code, http.StatusOK)
+
+	_, readOnly := s.request(http.MethodGet, baseURL+"/locks/a")
+	assert.NotContains(t, readOnly, "Reopen...")
+	assert.Contains(t, readOnly, "lockkeeper break")
+
+	page := s.open("/locks/a")
+	page.press("Reopen...", 1).press("Reopen the lock", 1).requireText("a was reopened")
+	s.acquireSlots("a", 1, "next")
+	page.press("Reopen...", 1).requireText("that you selected has ended")
+}
+
 func TestPagesOfForeignLocks(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
@@ -161,6 +186,8 @@ func TestPagesOfForeignLocks(t *testing.T) {
 		"Redisson client 51355f03, thread 57", "ShedLock web-3",
 		`href="./locks/-?foreign=true&amp;name=%7Border%2F7%7D"`, "search by key prefix")
 	s.open("/locks/-?foreign=true&name=%7Border%2F7%7D").requireText("is held by Redisson client 51355f03, thread 57")
+	s.redis.Do(t, "SET", `lock:App\Jobs[1]`, "token")
+	s.open("/locks?foreign=true&match=" + url.QueryEscape(`lock:App\Jobs[*`)).requireText("1 lock from another library matches")
 	s.open("/locks/job-lock:default:report?foreign=true").requireText("ShedLock web-3", "Held for")
 	s.open("/api/v1/locks?foreign=true").requireText(`"library":"Redisson"`, `"since":"2020-01-02T03:04:05.006Z"`)
 

@@ -220,7 +220,7 @@ func TestLedgerReportsChangesPerHolder(t *testing.T) {
 		},
 		"slot released": {
 			polls: []lockkeeper.Queue{semaphore("a", "b"), semaphore("", "b")},
-			want:  []string{"x was released by a (slot 0 of 3)"},
+			want:  []string{"x is no longer held by a (slot 0 of 3)"},
 		},
 		"slot handed off": {
 			polls: []lockkeeper.Queue{semaphore("a", "b"), semaphore("a", "c")},
@@ -228,7 +228,7 @@ func TestLedgerReportsChangesPerHolder(t *testing.T) {
 		},
 		"reader replaced": {
 			polls: []lockkeeper.Queue{readLock("a", "b"), readLock("a", "c")},
-			want:  []string{"x was released by b (reader)", "x was acquired by c (reader)"},
+			want:  []string{"x is no longer held by b (reader)", "x was acquired by c (reader)"},
 		},
 		"slot expired": {
 			polls: []lockkeeper.Queue{semaphore("a", "b"), expiring, semaphore("a")},

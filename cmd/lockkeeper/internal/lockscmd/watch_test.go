@@ -51,8 +51,8 @@ func TestLedgerReportsChangesBetweenPolls(t *testing.T) {
 	}{
 		"unchanged":              {polls: []poll{held("x", 9*s), held("x", 8*s)}},
 		"acquired":               {polls: []poll{free, held("x", 8*s)}, want: "taken: a was acquired by x (fence 5)"},
-		"released":               {polls: []poll{held("x", 9*s), free}, want: "released: a was released by x"},
-		"released without a TTL": {polls: []poll{held("x", noTTL), free}, want: "released: a was released by x"},
+		"released":               {polls: []poll{held("x", 9*s), free}, want: "released: a is no longer held by x"},
+		"released without a TTL": {polls: []poll{held("x", noTTL), free}, want: "released: a is no longer held by x"},
 		"handed off": {
 			polls: []poll{held("x", 9*s), held("y", 4*s)},
 			want:  "handed_over: a was handed off from x to y (fence 5)",
@@ -67,9 +67,9 @@ func TestLedgerReportsChangesBetweenPolls(t *testing.T) {
 		},
 		"renewed, then released in its last second": {
 			polls: []poll{held("x", s), held("x", s), free},
-			want:  "gone: a is free; last held by x",
+			want:  "gone: a is no longer held by x",
 		},
-		"data loss": {polls: []poll{held("x", 9*s), free}, outage: true, want: "gone: a is free; last held by x"},
+		"data loss": {polls: []poll{held("x", 9*s), free}, outage: true, want: "gone: a is no longer held by x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var ledger monitor.Ledger
@@ -215,7 +215,7 @@ func TestWatchReportsSameEventsAsTextAndJSON(t *testing.T) {
 	assert.Equal(t, e.Holder.Label, "web-3/9")
 
 	require.NoError(t, (<-next).Release(clitest.Context(t)))
-	lines.WaitForLine(" report was released by web-3/9")
+	lines.WaitForLine(" report is no longer held by web-3/9")
 	e = event(monitor.EventReleased)
 	assert.Equal(t, e.Before.Label, "web-3/9")
 	assert.Equal(t, e.Holder, nil)

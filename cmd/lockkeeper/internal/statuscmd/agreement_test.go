@@ -104,7 +104,7 @@ func overviewsOfOneJob() map[string]*monitor.Overview {
 // A new state needs an example that leads with it, or the test above wouldn't cover it.
 func TestEveryStateLeadsAnExample(t *testing.T) {
 	covered := []string{
-		monitor.StateUnreachable, monitor.StateUnread, // they belong to no job
+		monitor.StateUnreachable, monitor.StateUnread, monitor.StateLockLost, // they belong to no job
 		monitor.StateNeverMatched, monitor.StateUnmarked, // only a strict check reports them
 	}
 	for _, o := range overviewsOfOneJob() {
