@@ -41,18 +41,14 @@ func TestThousandJobsCanBeFilteredAndPaged(t *testing.T) {
 	waitUntil(t, tab, "the second page follows", listsJobs(51, "export-049"))
 
 	// A refresh doesn't interrupt typing.
-	waitForRefresh := func() {
-		waitUntil(t, tab, "the clock is cleared", `!(document.getElementById("clock").textContent = "")`)
-		waitUntil(t, tab, "the page refreshes", `document.getElementById("clock").textContent !== ""`)
-	}
 	useElement(t, tab, `document.getElementById("q")`, "focus")
 	perform(t, tab, chromedp.KeyEvent("Export"))
-	waitForRefresh()
+	waitForRefresh(t, tab)
 	perform(t, tab, chromedp.KeyEvent("-7"+kb.Enter))
 	waitForText(t, tab, "1–50 of 100 jobs")
 	click(t, tab, "a[rel=next]")
 	waitForText(t, tab, "51–100 of 100 jobs")
-	waitForRefresh()
+	waitForRefresh(t, tab)
 	waitUntil(t, tab, "the filter survives the refresh", listsJobs(50, "export-750"))
 	waitUntil(t, tab, "the URL has the filter", `location.search === "?page=2&q=Export-7"`)
 	waitForText(t, tab, "RUN FAILED")

@@ -35,7 +35,7 @@ type Config struct {
 
 // Handler returns the handler for all routes.
 func Handler(cfg Config) http.Handler {
-	h := &handler{collector: cfg.Collector, log: cfg.Log, outputFor: cfg.OutputFor, triggering: make(chan struct{}, 1)}
+	h := &handler{collector: cfg.Collector, log: cfg.Log, outputFor: cfg.OutputFor, serial: make(chan struct{}, 1)}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
 	}
@@ -99,11 +99,11 @@ func Handler(cfg Config) http.Handler {
 
 // A handler serves the collector's data.
 type handler struct {
-	collector  *monitor.Collector
-	log        *slog.Logger
-	outputFor  Audience
-	results    results
-	triggering chan struct{} // a semaphore that serializes triggers
+	collector *monitor.Collector
+	log       *slog.Logger
+	outputFor Audience
+	results   results
+	serial    chan struct{} // a semaphore for action.isSerial
 }
 
 // guard rejects requests for unknown hostnames, and sets headers that prevent caching and framing.

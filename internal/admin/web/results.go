@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -22,6 +23,16 @@ type outcome struct {
 	Mark   monitor.Mark
 	At     time.Time
 	status int // the HTTP status code
+
+	isOutdated expiry // nil if Text stays true
+}
+
+// An expiry reports whether the state that an outcome describes has since changed. It returns false if it can't tell.
+type expiry func(context.Context) bool
+
+// isCurrent reports whether a page may keep showing the outcome.
+func (o *outcome) isCurrent(ctx context.Context) bool {
+	return o.isOutdated == nil || !o.isOutdated(ctx)
 }
 
 // results stores the outcomes of recent actions by the one-time tokens of their forms. After a redirect, the URL carries
@@ -36,7 +47,10 @@ type submission struct {
 	token, user string
 	once        sync.Once
 	outcome     outcome
-	unseen      *outcome // set until a page has shown the outcome
+
+	// These fields are guarded by results.mu.
+	isDone  bool // outcome is set, and no longer changes
+	isShown bool // a page has shown the outcome
 }
 
 const maxResults = 200
@@ -50,7 +64,8 @@ func (s *results) once(token, user string, perform func() outcome) outcome {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	form.unseen = &form.outcome
+	form.isDone = true
+	form.isShown = false
 	return form.outcome
 }
 
@@ -68,21 +83,21 @@ func (s *results) submit(token, user string) *submission {
 	return form
 }
 
-// take returns the outcome for the request's token, or nil. It does so only once, because the outcome may no longer be
-// true when the page is reloaded.
-func (s *results) take(r *http.Request) *outcome {
+// take returns the outcome for the request's token, or nil. isNew is true only once, so that a reload doesn't repeat
+// the outcome.
+func (s *results) take(r *http.Request) (done *outcome, isNew bool) {
 	token := r.FormValue("result")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	form := s.find(token, userOf(r.Context()).Name)
-	if form == nil {
-		return nil
+	if form == nil || !form.isDone {
+		return nil, false
 	}
 
-	unseen := form.unseen
-	form.unseen = nil
-	return unseen
+	isNew = !form.isShown
+	form.isShown = true
+	return &form.outcome, isNew
 }
 
 func (s *results) find(token, user string) *submission {

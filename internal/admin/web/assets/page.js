@@ -81,6 +81,7 @@ async function refresh() {
 		if (performance.now() - submittedAt < 2000) return; // a second click must send the same one-time token
 		document.title = page.title;
 		document.body.className = page.body.className;
+		if (!page.querySelector("[data-keeps-result]")) document.getElementById("result")?.remove();
 		for (const id of ["verdict", "pages", "redis", "clock", "main"]) patch(document.getElementById(id), page.getElementById(id));
 	} catch {
 		showWarning("NO ANSWER FROM THE SERVER", " while reconnecting.");
