@@ -127,27 +127,16 @@ func TestEarlierHoldersReleaseLeavesLockClosed(t *testing.T) {
 	assert.Equal(t, s.value("a").Owner, "lost.ann.1")
 }
 
-// Only 0.16 needs this. For an owner that doesn't hold the lock, its release.lua just removes the queue entry.
-func TestPollReopensLockAfterReleaseOfPreviousVersion(t *testing.T) {
-	tests := []struct {
-		name   string
-		change []string
-		want   lockproto.Outcome
-	}{
-		{name: "the holder has released it", change: []string{"HDEL", waitersOfA, "ann.1"}, want: lockproto.Granted},
-		{name: "the queue entries have expired", change: []string{"DEL", waitersOfA}, want: lockproto.Held},
-	}
-
+// Release 0.17 adds two fields without a queue position when it closes a lock.
+func TestReleaseReopensLockThatPreviousVersionClosed(t *testing.T) {
 	s := startRedis(t)
-	for _, tt := range tests {
-		s.run(tt.name, func(t *testing.T, s *realRedis) {
-			poll := s.watch(s.mustAcquire(mutex("a"), ann))
-			s.Do(t, "FLUSHDB")
-			s.acquire(poll)
+	holder := s.mustAcquire(mutex("a"), ann)
+	poll := s.watch(holder)
+	s.Do(t, "FLUSHDB")
+	s.acquire(poll)
+	s.Do(t, "HSET", waitersOfA, "ann.1", "", "lost.ann.1", "")
 
-			s.Do(t, tt.change...)
+	s.send(lockproto.Release{Keys: mutex("a"), Owner: ann, UsedFence: holder.Fence}.Encode(scripts))
 
-			assert.Equal(t, s.acquire(poll).Outcome, tt.want)
-		})
-	}
+	assert.Equal(t, s.acquire(poll).Outcome, lockproto.Granted)
 }

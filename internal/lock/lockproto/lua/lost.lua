@@ -10,9 +10,6 @@
 --     entries of unresponsive waiters.
 --   * The counter expires sooner than it did after that poll. This detects a snapshot that is older than the waiter, or
 --     so old that the queue has expired in it.
---
--- Only 0.16 needs this: its release knows no placeholder, but deletes its owner's field in keys.waiters. Closing the lock
--- therefore adds the fields OWNER and 'lost.OWNER'. If only the second is left, the holder has released the lock.
 
 -- closeLostLock handles a poll by the owner token caller. sighting is 'FENCE:CLOSE_MS:ENTRY_EXPIRY:lk1:OWNER:':
 --   FENCE, OWNER   those of the last holder or placeholder that the caller saw
@@ -23,8 +20,7 @@ local function closeLostLock(keys, now, caller, sighting)
   local COUNTER_SLACK_MS = 15000 -- keepCounter's interval, plus more than the time from a poll to ENTRY_EXPIRY
   local seenDigits, closeMs, entryExpiry, seenOwner = string.match(sighting, '^(%d+):(%d+):(%d+):lk1:(.+):$')
   local seenFence = tonumber(seenDigits)
-  local sawPlaceholder = string.sub(seenOwner, 1, 5) == 'lost.'
-  if sawPlaceholder then
+  if string.sub(seenOwner, 1, 5) == 'lost.' then
     seenOwner = string.sub(seenOwner, 6)
   end
   local placeholder = 'lost.' .. seenOwner
@@ -37,17 +33,9 @@ local function closeLostLock(keys, now, caller, sighting)
 
   local value = readOrEmpty('GET', keys.lock)
   local owner, fence, since = string.match(value or '', '^lk1:([^:]+):(%d+):(%d+):')
-  if owner == placeholder then
-    if readOrEmpty('HGET', keys.waiters, placeholder) and not readOrEmpty('HGET', keys.waiters, seenOwner) then
-      redis.call('HDEL', keys.waiters, placeholder)
-      redis.call('DEL', keys.lock)
-    else -- the waiter that closed the lock may have seen a shorter TTL
-      extendTo(math.max(closeMs - math.max(now - since, 0) / 1000, 1))
-    end
+  if owner == placeholder then -- the waiter that closed the lock may have seen a shorter TTL
+    extendTo(math.max(closeMs - math.max(now - since, 0) / 1000, 1))
     return
-  end
-  if sawPlaceholder then
-    redis.pcall('HDEL', keys.waiters, seenOwner, placeholder)
   end
 
   -- A foreign lock or a later holder stays. An earlier holder comes from a snapshot, and has finished.
@@ -70,8 +58,6 @@ local function closeLostLock(keys, now, caller, sighting)
   if owner ~= seenOwner then
     redis.call('SET', keys.lock, 'lk1:' .. placeholder .. ':' .. seenDigits .. ':' .. now .. ':', 'PX', closeMs)
     redis.call('ZREM', keys.queue, seenOwner) -- a snapshot may list the holder as a waiter
-    redis.call('HSET', keys.waiters, seenOwner, '', placeholder, '')
-    redis.call('PEXPIRE', keys.waiters, '60000') -- as in queue.lua
   elseif counter > 0 or isEntryOld then -- the snapshot has the holder, but not its last renewal
     extendTo(tonumber(closeMs))
   end

@@ -61,9 +61,6 @@ if not isHolder then
   if lostOwner then
     reopens = lostOwner == owner or (usedFence ~= '' and tonumber(usedFence) >= tonumber(lostFence))
   end
-  if reopens then
-    redis.pcall('HDEL', waitersKey, lostOwner, 'lost.' .. lostOwner)
-  end
 
   -- Redis may have lost the lock without a waiter having noticed yet. Remove the proofs that would make it close the lock.
   if usedFence ~= '' and not reopens then
