@@ -12,6 +12,7 @@ import (
 
 const (
 	counterOfA = "{a}:lk-fence"
+	queueOfA   = "{a}:lk-line"
 	waitersOfA = "{a}:lk-places"
 
 	oldEntry = "1:4000:0:" // the queue entry of a poll that was long ago
@@ -139,4 +140,33 @@ func TestReleaseReopensLockThatPreviousVersionClosed(t *testing.T) {
 	s.send(lockproto.Release{Keys: mutex("a"), Owner: ann, UsedFence: holder.Fence}.Encode(scripts))
 
 	assert.Equal(t, s.acquire(poll).Outcome, lockproto.Granted)
+}
+
+func TestShorterFenceTTLIsNoProofOfLoss(t *testing.T) {
+	brief := lockproto.Load(lockproto.Settings{FenceTTL: time.Minute})
+	tests := []struct {
+		name          string
+		hasLaterGrant bool
+	}{
+		{name: "the holder's release rewrites the counter"},
+		{name: "a later grant overwrites the counter", hasLaterGrant: true},
+	}
+
+	s := startRedis(t)
+	for _, tt := range tests {
+		s.run(tt.name, func(t *testing.T, s *realRedis) {
+			holder := lockproto.Hold{Owner: ann, Fence: staleFence}
+			s.Do(t, "SET", "a", ann+"7:7:")
+			poll := s.watch(holder)
+			s.Do(t, "DEL", queueOfA, waitersOfA) // as a handoff does for a stalled waiter
+
+			s.send(lockproto.Release{Keys: mutex("a"), Owner: ann, UsedFence: holder.Fence}.Encode(brief))
+			if tt.hasLaterGrant {
+				s.send(lockproto.Acquire{Keys: mutex("a"), Owner: cyd, TTL: hour}.Encode(brief))
+				s.send(lockproto.Release{Keys: mutex("a"), Owner: cyd}.Encode(brief))
+			}
+
+			assert.Equal(t, s.acquire(poll).Outcome, lockproto.Granted)
+		})
+	}
 }

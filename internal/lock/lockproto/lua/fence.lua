@@ -13,11 +13,16 @@ local function readCounter(counterKey)
 end
 
 -- writeCounter stores a token in the counter, and returns it as a decimal string. The counter must not expire before
--- the clock has passed it, so a token that is ahead of the clock extends the TTL.
+-- the clock has passed it, so a token that is ahead of the clock extends the TTL. The TTL is never shortened, because a
+-- waiter with a longer FENCE_TTL_MS would take that for an old snapshot (see lost.lua).
 local function writeCounter(counterKey, fence, now)
   local ttlMs, aheadUs = FENCE_TTL_MS, fence - now
   if aheadUs > 1000000 then -- every valid Config.FenceTTL covers one second
     ttlMs = string.format('%.0f', ttlMs + aheadUs / 1000)
+  end
+  local remainingMs = tonumber(redis.pcall('PTTL', counterKey)) or 0 -- an error must not keep the token from being stored
+  if remainingMs > tonumber(ttlMs) then
+    ttlMs = string.format('%.0f', remainingMs)
   end
   local digits = string.format('%.0f', fence)
   redis.call('SET', counterKey, digits, 'PX', ttlMs)

@@ -48,7 +48,9 @@ local function closeLostLock(keys, now, caller, sighting)
   local expiresAt = string.match(readOrEmpty('HGET', keys.waiters, caller) or '', '^%d+')
   local isEntryOld = expiresAt and tonumber(expiresAt) < tonumber(entryExpiry)
   local counterTtlMs = redis.call('PTTL', keys.counter)
-  local isCounterOld = counterTtlMs >= 0 and counterTtlMs < FENCE_TTL_MS - COUNTER_SLACK_MS - (now - entryExpiry) / 1000
+  local hasLaterGrant = counter >= seenFence + RESERVED_TOKENS -- on a fast path, that sets the TTL of its own client
+  local isCounterOld = not hasLaterGrant and counterTtlMs >= 0
+    and counterTtlMs < FENCE_TTL_MS - COUNTER_SLACK_MS - (now - entryExpiry) / 1000
   local isPlaceholder = owner and string.sub(owner, 1, 5) == 'lost.'
   if counter >= seenFence and not isEntryOld and not isCounterOld and not isPlaceholder then
     return
