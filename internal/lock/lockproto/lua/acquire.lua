@@ -40,11 +40,18 @@ end
 -- include: pause_check.lua
 
 if sighting and not pauseMs then -- a failover pause outlasts every lease
+  local keys = {lock = lockKey, counter = counterKey, queue = queueKey, waiters = waitersKey}
+  local owner = string.sub(ownerPrefix, 5, -2)
+  -- include: poll.lua
+  local held = refreshWaiter(keys, now, owner, label, waitOptions, sighting)
+  if held then
+    return held
+  end
+
   -- include: read.lua
   -- include: fence.lua
   -- include: lost.lua
-  local keys = {lock = lockKey, counter = counterKey, queue = queueKey, waiters = waitersKey}
-  closeLostLock(keys, now, string.sub(ownerPrefix, 5, -2), sighting)
+  closeLostLock(keys, now, owner, sighting)
 end
 
 -- Fast path: the lock is free, nobody waits, and the current time serves as the fencing token.

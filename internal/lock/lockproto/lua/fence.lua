@@ -32,7 +32,7 @@ end
 -- keepCounter keeps the counter of a held mutex from expiring, so that a waiter can take a missing counter as proof of
 -- data loss (see lost.lua). value is that of the lock key.
 local function keepCounter(counterKey, value, now)
-  local REWRITE_EVERY_MS = 10000 -- lost.lua, and counterSlack in sighting.go, depend on this
+  local REWRITE_EVERY_MS = 10000 -- lost.lua, poll.lua, and counterSlack in sighting.go, depend on this
   if redis.call('PTTL', counterKey) >= FENCE_TTL_MS - REWRITE_EVERY_MS then
     return
   end
