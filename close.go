@@ -21,8 +21,7 @@ import (
 //     safety margin (Config.Margin) has passed. Without a deadline, it waits only for the margin.
 //   - Any other lease is released immediately.
 //
-// While it waits, Close renews the locks until ctx's deadline, or for 10 s if it has none. After that, a lock expires
-// with its TTL even if its work is still running.
+// Close renews the locks for as long as it waits. Without a deadline, a function that hangs keeps its lock.
 //
 // If Redis is unavailable, Close retries all pending releases until ctx's deadline, or for about 10 s if it has none.
 // That includes the cleanup after a failed acquire. It returns earlier if the locks have expired. Each lock that

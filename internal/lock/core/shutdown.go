@@ -23,18 +23,8 @@ func NewShutdown(now, deadline Instant) Shutdown {
 // Deadline returns when the caller stops waiting, or Never.
 func (s *Shutdown) Deadline() Instant { return s.deadline }
 
-// DefaultDrain is how long a shutdown without a deadline keeps renewing locks. Without a limit, hung work would hold its
-// lock forever.
-const DefaultDrain = 10 * time.Second
-
-// Renews reports whether the locks of running work are still renewed.
-func (s *Shutdown) Renews(now Instant) bool {
-	if s.deadline == Never {
-		return now <= s.began.Add(DefaultDrain)
-	}
-
-	return now < s.deadline
-}
+// Renews reports whether the locks of running work are still renewed, which they are while the caller waits for it.
+func (s *Shutdown) Renews(now Instant) bool { return now < s.deadline }
 
 // WorkDeadline returns when the work under a lease has used up its margin. The margin starts when the work is canceled:
 // at the shutdown, or at the end of the lease if that came first.
