@@ -1,6 +1,7 @@
 package lockkeeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,11 +47,12 @@ type Lease struct {
 	isUnconfirmed    bool  // awaiting replicas and not yet returned, so a loss isn't reported
 	isGrantTraced    bool  // Trace.Grant was called, so Trace.End has to follow
 	done             chan struct{}
-	boundContexts    map[*context.CancelCauseFunc]struct{} // the contexts from Bind whose cancel function has not been called
-	workStopped      chan struct{}                         // wakes awaitWork; nil unless that is waiting
-	whole            *Lease                                // the lease of All that this one is a part of, or nil
-	nesting          *nesting                              // the inner leases of reentrant calls; nil until the first one
-	atEnd            func(error)                           // notifies the multi-lock lease when this part ends
+	boundContexts    map[*boundContext]struct{} // the contexts from Bind whose cancel function has not been called
+	stopBy           core.Instant               // when to warn of canceled work: 0 until that is noticed, and Never afterward
+	workStopped      chan struct{}              // wakes awaitWork; nil unless that is waiting
+	whole            *Lease                     // the lease of All that this one is a part of, or nil
+	nesting          *nesting                   // the inner leases of reentrant calls; nil until the first one
+	atEnd            func(error)                // notifies the multi-lock lease when this part ends
 }
 
 // Name returns the lock's name, or a comma-separated list of names for a multi-lock.
@@ -188,19 +190,44 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 	}
 
 	if l.boundContexts == nil {
-		l.boundContexts = make(map[*context.CancelCauseFunc]struct{})
+		l.boundContexts = make(map[*boundContext]struct{})
 	}
 
-	l.boundContexts[&b.cancel] = struct{}{}
+	l.boundContexts[b] = struct{}{}
 	c.mu.Unlock()
 	return b, func() {
 		c.mu.Lock()
-		delete(l.boundContexts, &b.cancel)
+		delete(l.boundContexts, b)
 		for _, part := range l.partsOrSelf() {
 			part.signalIfStoppedLocked()
 		}
 		c.mu.Unlock()
 		cancel(context.Canceled)
+	}
+}
+
+// warnIfWorkIgnoresStopLocked warns once if all work under the lease was canceled a TTL ago, and is still running. Each
+// renewal calls it, so that short leases need no timer.
+func (l *Lease) warnIfWorkIgnoresStopLocked(now core.Instant, ttl time.Duration) {
+	l = cmp.Or(l.whole, l)
+	if l.stopBy == core.Never {
+		return
+	}
+
+	isCanceled := len(l.boundContexts) > 0
+	for b := range l.boundContexts {
+		isCanceled = isCanceled && b.Context.Err() != nil // b.Err would need the mutex
+	}
+
+	switch {
+	case !isCanceled:
+		l.stopBy = 0
+	case l.stopBy == 0:
+		l.stopBy = now.Add(ttl)
+	case now >= l.stopBy:
+		l.stopBy = core.Never
+		l.lock.c.noWaitLog.Warn("work was told to stop, but still holds its lock", "name", l.lock.name,
+			"advice", "return when the context is canceled; other processes wait until then")
 	}
 }
 
@@ -357,8 +384,8 @@ func (l *Lease) cancel(err error) (needsEndHook bool, why error) {
 	}
 
 	var cancels []context.CancelCauseFunc
-	for cancel := range l.boundContexts {
-		cancels = append(cancels, *cancel)
+	for b := range l.boundContexts {
+		cancels = append(cancels, b.cancel)
 	}
 
 	isGrantTraced := l.isGrantTraced
