@@ -547,7 +547,7 @@ func TestExtendKeepsABoundLeaseDuringClose(t *testing.T) {
 func TestExtendReportsALossDuringClose(t *testing.T) {
 	const expiry = time.Minute
 	for name, lose := range map[string]func(*lockFixture){
-		"Close stops renewing": func(*lockFixture) { advanceClock(2 * expiry) },
+		"the expiry passes": func(*lockFixture) { advanceClock(2 * expiry) },
 		"one key is deleted": func(env *lockFixture) {
 			env.redis.Del(fixtureKey)
 			advanceClock(5 * time.Second)
@@ -580,22 +580,23 @@ func TestExtendReportsALossDuringClose(t *testing.T) {
 }
 
 func TestExtendDoesNotMoveTheExpiryOnceCloseStopsRenewing(t *testing.T) {
-	const expiry = time.Minute // half of it exceeds the 10 s for which a Close without a deadline renews
+	const expiry = time.Minute
 	forEachLockKind(t, func(t *testing.T, env *lockFixture) {
 		var closed <-chan error
 		work := func(ctx context.Context, lease *lockkeeper.Lease) error {
-			closed = async(func() error { return env.client.Close(t.Context()) })
+			closed = async(func() error { return env.client.Close(withTimeout(t, expiry/4)) })
 			advanceClock(expiry / 2)
 
 			assert.ErrorIs(t, lease.Extend(ctx, time.Hour), lockkeeper.ErrClosed)
 
-			assertFreedIn(t, env.redis, fixtureKey, expiry/2+longMargin)
+			assert.Equal(t, time.Until(lease.Deadline()), expiry/2)
+			advanceClock(expiry / 2)
 			return nil
 		}
 
 		err := env.newLock(lockkeeper.WithExpiry(expiry)).Do(t.Context(), work)
 
 		assert.ErrorIs(t, err, lockkeeper.ErrLost)
-		assert.NoError(t, <-closed)
+		assert.ErrorIs(t, <-closed, context.DeadlineExceeded)
 	})
 }

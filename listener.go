@@ -34,8 +34,13 @@ const (
 
 // listen starts the subscription if need be. c.mu must be held.
 func (c *Client) listen() {
-	if !c.listener.isStarted {
-		c.listener.isStarted = c.tasks.Start(c.runListener)
+	if c.listener.isStarted {
+		return
+	}
+
+	c.listener.isStarted = c.tasks.Start(c.runListener)
+	if stop := c.restartWatch.stop; stop != nil { // its connection has had no pings, so it may be dead
+		stop()
 	}
 }
 
@@ -78,6 +83,10 @@ func (c *Client) setSubscribed(live bool, err error) {
 	} else if !c.listener.hasWarned {
 		c.listener.hasWarned = true
 		c.noWaitLog.Warn("Pub/Sub is unavailable; waiters fall back to polling", "channel", c.channelPrefix()+c.id, "error", err)
+	}
+
+	if was && !live { // Redis may be restarting
+		c.renewNowLocked()
 	}
 
 	if c.closed || live == was {

@@ -45,7 +45,7 @@ histories: export LOCKKEEPER_SIM_SEED = $(SEED)
 histories: export LOCKKEEPER_SIM_SCHEDULES = $(shell echo $$((($(HISTORIES) + 2) / 3)))
 histories: deps ## every simulation with fresh seeds, about 10 minutes; HISTORIES (6000) sets the size, and SEED replays a run
 	@echo "replay with: make histories SEED=$(SEED) HISTORIES=$(HISTORIES)"
-	go test -C lab -vet=off -count=1 -timeout 5h -v -run '^TestHistories$$' ./locksim
+	go test -C lab -vet=off -count=1 -timeout 5h -v -run '^Test(Histories|RestartCancelsHolderFirst)$$' ./locksim
 	go test -vet=off -count=1 -timeout 5h -v -run '^Test(Simulation(Of.*)?|PassLeavesNothing)$$' ./flush
 	go test -vet=off -count=1 -run '^Test(Fleet(WithSemaphore)?|NoLocalTimeTwice|BatchesAgreeWithSingleRequests|ScriptsAgreeInMemory)$$' \
 		./schedule ./schedule/internal/jobstore ./internal/lock/lockproto

@@ -106,6 +106,15 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 	switch {
 	case server == nil:
 		return c.pingOnce(ctx, "") // this breaker covers all servers, so any of them will do
+	case c.OneServer() && server.PoolStats().IdleConns == 0 && script.DialError(reason) != nil:
+		// After PoolSize failed dials, the pool dials only once a second, so wait for a restart outside it. A different error
+		// proves nothing, because a hook may redirect the pool's dials.
+		err := probe(ctx, server.Options())
+		if dial := script.DialError(err); dial != nil && dial.Error() == script.DialError(reason).Error() {
+			return err
+		}
+
+		return c.pingOnce(ctx, key)
 	case !idleMayBeDead || server.PoolStats().IdleConns == 0:
 		return c.pingOnce(ctx, key)
 	}

@@ -86,7 +86,9 @@ func TestLeaseSurvivesBlockedConnectionTest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			addr := redistest.Start(t).Addr()
+			server := redistest.Start(t)
+			server.Do(t, "CONFIG", "SET", "maxclients", "100") // so that the holder has no subscription, which would be counted
+			addr := server.Addr()
 			synctest.Test(t, func(t *testing.T) {
 				pool := fillTestedPool(t, addr, tt.waits)
 				defer pool.Close()

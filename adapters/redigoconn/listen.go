@@ -49,7 +49,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	defer writer.Wait()
 	defer end(nil)
 
-	err = c.receive(redis.PubSubConn{Conn: conn}, func() { close(confirmed); ready() }, message)
+	err = c.receive(redis.PubSubConn{Conn: conn}, script.IsQuiet(ctx), func() { close(confirmed); ready() }, message)
 	if cause := context.Cause(subscribed); cause != nil && ctx.Err() == nil {
 		err = cause // the writer has closed the connection
 	}
@@ -74,10 +74,15 @@ func (c *Conn) dial(ctx context.Context) (redis.Conn, error) {
 }
 
 // receive delivers messages until the connection fails.
-func (c *Conn) receive(sub redis.PubSubConn, ready func(), message func(payload string)) error {
+func (c *Conn) receive(sub redis.PubSubConn, isQuiet bool, ready func(), message func(payload string)) error {
 	isReady := false
 	for {
-		switch event := sub.ReceiveWithTimeout(2 * c.ping).(type) {
+		timeout := 2 * c.ping
+		if isQuiet && isReady {
+			timeout = 0 // no limit
+		}
+
+		switch event := sub.ReceiveWithTimeout(timeout).(type) {
 		case redis.Subscription:
 			if !isReady {
 				isReady = true
@@ -104,6 +109,10 @@ func (c *Conn) keepAlive(ctx context.Context, conn redis.Conn, channel string, c
 
 	ticker := time.NewTicker(c.ping)
 	defer ticker.Stop()
+
+	if script.IsQuiet(ctx) {
+		ticker.Stop()
+	}
 
 	for {
 		select {

@@ -3,9 +3,11 @@
 package valkeyconn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +35,10 @@ const linger = 100 * time.Millisecond
 func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error {
 	if err := ctx.Err(); err != nil {
 		return script.ContextError(ctx, "valkeyconn", err)
+	}
+
+	if script.IsQuiet(ctx) && blockingPoolSize(reflect.ValueOf(c.client)) < roomyPool {
+		return errors.New("valkeyconn: the blocking pool has no connection to spare")
 	}
 
 	found := c.finder.Found() // before connecting, which may reach the old server
@@ -81,6 +87,33 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 			s.notifyReady()
 		}
 	}
+}
+
+// roomyPool is the smallest ClientOption.BlockingPoolSize of which the application is unlikely to need every connection.
+const roomyPool = 32
+
+// blockingPoolSize returns a client's ClientOption.BlockingPoolSize, or 0 if a wrapper hides it. No method reports it, so
+// this follows the fields of each kind of client, and of the usual wrappers.
+func blockingPoolSize(v reflect.Value) int {
+	for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
+		v = v.Elem()
+	}
+
+	if v.Kind() == reflect.Int {
+		return cmp.Or(int(v.Int()), valkey.DefaultPoolSize)
+	}
+
+	if v.Kind() != reflect.Struct {
+		return 0
+	}
+
+	for _, name := range []string{"BlockingPoolSize", "cap", "dpool", "opt", "mOpt", "conn", "client", "Client"} {
+		if field, ok := v.Type().FieldByName(name); ok && len(field.Index) == 1 {
+			return blockingPoolSize(v.Field(field.Index[0]))
+		}
+	}
+
+	return 0
 }
 
 // A subscription is the state of one Listen call.
@@ -190,6 +223,10 @@ func (s *subscription) fail(err error) {
 func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn valkey.DedicatedClient, channel string, found <-chan struct{}) error {
 	ticker := time.NewTicker(min(c.ping, script.FirstCheck))
 	defer ticker.Stop()
+
+	if script.IsQuiet(ctx) {
+		ticker.Stop()
+	}
 
 	for {
 		select {

@@ -12,6 +12,7 @@
 // Some histories deliberately violate the lock's assumptions, to check that the database loses no
 // update even when a lock has two holders. At least a fifth of those must actually produce two holders.
 // If the server loses all its data, a caller that was already waiting must still not overlap the holder of a mutex.
+// On a fast link, a restart must cancel a holder before it admits a new caller (TestRestartCancelsHolderFirst).
 // In fault-free runs, a reader or semaphore waiter at the head of the queue must not be left waiting
 // while a slot is free (TestSlotsWithoutFaults). TestMistakesAreSeen verifies that the oracles reject
 // corrupted histories.

@@ -22,6 +22,7 @@ type server struct {
 
 	mu       sync.Mutex // also held until the effect of a script is recorded
 	known    map[string]bool
+	started  time.Time
 	until    map[kind]time.Time // ends of the faults that last for a while
 	lag      time.Duration      // for each request while the server is slow
 	rate     int                // by how many thousandths its clock is faster than those of the clients
@@ -32,6 +33,7 @@ type server struct {
 
 func newServer(sim *simulation) *server {
 	s := &server{sim: sim, memory: lockkeepertest.NewMemory(), known: make(map[string]bool), until: make(map[kind]time.Time), rate: sim.drift}
+	s.started = time.Now().Add(-time.Hour)
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	if sim.pause > 0 { // the first pause of the server is over
 		s.memory.Set("{"+prefix+"0}:lk-server", memredis.ID+":"+memredis.ID+":0", 0)
@@ -112,7 +114,10 @@ func (s *server) apply(f fault, rng *rand.Rand) {
 	defer s.mu.Unlock()
 
 	switch f.Kind {
-	case restarted, emptied, flushed, noScripts:
+	case restarted, emptied:
+		s.started = time.Now().Add(f.Lasts)
+		clear(s.known)
+	case flushed, noScripts:
 		clear(s.known)
 	case slow:
 		s.lag = upTo(rng, 30*time.Millisecond)
@@ -187,6 +192,11 @@ func (s *server) run(verb string, args []string) any {
 
 	if verb == "EVALSHA" && !s.known[script] {
 		return errorLine("NOSCRIPT No matching script. Please use EVAL.")
+	}
+
+	if strings.Contains(script, "\n-- server:") { // a Memory has neither an uptime nor connections
+		uptime := max(0, time.Since(s.started)) / time.Second
+		return []any{s.started.String(), int64(uptime), "", int64(len(s.links)), "10000"}
 	}
 
 	for i, key := range keys {

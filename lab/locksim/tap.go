@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -22,6 +23,9 @@ type tap struct {
 // InProcess tells the client that its clock and the server's stand still together, as clocks in a bubble
 // do.
 func (t *tap) InProcess() bool { return true }
+
+// SimulatesRestarts tells the client to protect its leases from restarts, although the server is in its process.
+func (t *tap) SimulatesRestarts() {}
 
 // OneServer implements lockkeeper.OneServer.
 func (t *tap) OneServer() bool { return t.p.sim.oneServer }
@@ -38,6 +42,10 @@ func (t *tap) Eval(ctx context.Context, src string, keys, args []string) (any, e
 
 // Listen implements lockkeeper.Conn.
 func (t *tap) Listen(ctx context.Context, channel string, ready func(), message func(string)) error {
+	if script.IsQuiet(ctx) { // the client ignores its messages
+		return t.conn.Listen(ctx, channel, ready, message)
+	}
+
 	defer t.p.hears(false)
 
 	return t.conn.Listen(ctx, channel, func() {

@@ -122,6 +122,7 @@ func lockCases(l *limits) []benchCase {
 			args: []string{micros}, wantPrefix: "1"},
 		{script: lockDir + "/lua/renew.lua", what: rig.Thousands(core.Batch) + " leases of one client", fill: locks, keys: lockKeys(core.Batch),
 			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + owner(i) + ":", "10000"} }), wantPrefix: "1"},
+		{script: lockDir + "/lua/server.lua", what: "one server", fill: held, keys: keys[:1], args: []string{"wake"}, wantPrefix: "["},
 		{script: lockDir + "/lua/raise.lua", what: "one lock", fill: held, keys: keys[:2], args: []string{mine, micros}, wantPrefix: "1"},
 		{script: lockDir + "/lua/expire.lua", what: "one lock", fill: held, keys: keys[:1], args: []string{owner(me), "10000"}, wantPrefix: "1"},
 		{script: lockDir + "/lua/trim.lua", what: "one lock", fill: locks[:1], keys: slices.Repeat(lockKeys(1), 3), args: []string{owner(0), "1000"}, wantPrefix: "1"},

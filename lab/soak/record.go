@@ -184,7 +184,7 @@ func describe(keys, args []string) (sent []event) {
 		}
 
 		return sent
-	case len(args) > 0 && !strings.HasPrefix(args[0], "lk1:") && !grown: // trim.lua, which leaves the holder its whole TTL
+	case len(args) > 0 && !strings.HasPrefix(args[0], "lk1:") && !grown: // server.lua, or trim.lua, which leaves the holder its whole TTL
 		return nil
 	case !grown && len(args) == 2*len(keys):
 		for i, key := range keys {

@@ -20,10 +20,11 @@ const (
 type Outcome uint8
 
 const (
-	Renewed  Outcome = iota
-	NotOurs          // the server reported that the key is gone or has another owner
-	Unsure           // no reply, or an error: the lease may or may not have been renewed
-	Overlong         // renewed, and the key outlasts the requested TTL by more than a second
+	Renewed     Outcome = iota
+	NotOurs             // the server reported that the key is gone or has another owner
+	Unsure              // no reply, or an error: the lease may or may not have been renewed
+	Unreachable         // like Unsure, and the server may be restarting
+	Overlong            // renewed, and the key outlasts the requested TTL by more than a second
 )
 
 // A HoldLimit ends a turn although its renewals succeed. The zero value means no limit.
@@ -178,6 +179,7 @@ type Watchdog struct {
 	ticks       int           // since check was computed
 	hasNewLease bool          // a lease was added since the last call to PlanSleep
 	jitter      float64       // in [0, 1)
+	doubtedAt   Instant       // the last call of RenewNow
 }
 
 // Leases returns the leases that are tracked.
@@ -342,8 +344,15 @@ func (w *Watchdog) Renewal(l *LeaseState, asked Terms, sent, now Instant, outcom
 		l.confirmedUntil = max(l.confirmedUntil, asked.Until(sent))
 		l.until = min(l.confirmedUntil, l.maxHoldEnd)
 		l.due = max(l.nextRenewal(asked, sent, early*w.spread()), now)
+		if sent < w.doubtedAt { // the reply may predate a restart
+			l.due = now
+		}
 	default:
 		pause := renewRetryPause(l.terms.TTL, l.RenewBy().Sub(now), l.failures)
+		if outcome == Unreachable {
+			pause = min(pause, maxReconnectRetry)
+		}
+
 		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // waiting for the reply counts as backoff
 		l.failures++
 	}

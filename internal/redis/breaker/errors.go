@@ -93,3 +93,12 @@ func isNetworkError(err error) bool {
 	isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) || script.Closed(err)
 	return isCut || errors.As(err, new(net.Error))
 }
+
+// MayBeRestarting reports whether err is a connection error, a timeout or the reply of a server that is loading its data.
+func MayBeRestarting(err error) bool {
+	if line := script.ErrorText(err); line != "" {
+		return script.Code(line) == "LOADING"
+	}
+
+	return isNetworkError(err)
+}

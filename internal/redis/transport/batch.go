@@ -462,7 +462,7 @@ func (b *Batcher) runPipeline(ctx context.Context, deadline core.Instant, batch 
 		})
 	}
 
-	return t.send(ctx, deadline, calls[0].Keys, func(ctx context.Context) (any, error) {
+	return t.send(ctx, deadline, calls[0].Keys, func(ctx *requestContext) (any, error) {
 		return b.node.Pipeline(ctx, b.single.SHA(&t.shebang), calls)
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // This file implements a cheaper context.WithDeadline for requests. It reuses timers, and starts one only if the Redis
@@ -14,6 +16,7 @@ import (
 type requestContext struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
+	sent            core.Instant
 	idleTimers      *sync.Pool
 
 	once  sync.Once

@@ -28,6 +28,19 @@ type Config struct {
 
 	// IsFailure reports whether an error means that the server is unavailable, as opposed to rejecting one request.
 	IsFailure func(error) bool
+
+	// BeforeLoad, unless it is nil, is called with the caller's context when the server lacks a script. It may wait, and
+	// returns the source to send.
+	BeforeLoad func(ctx context.Context, miss CacheMiss) string
+}
+
+// A CacheMiss is a request that got the reply NOSCRIPT.
+type CacheMiss struct {
+	script.Call
+	Script *script.Script
+	Source string
+
+	Sent, Deadline core.Instant
 }
 
 // A Transport sends the requests of a client.
@@ -39,6 +52,8 @@ type Transport struct {
 	health   *Health
 	layout   *Layout
 	shebang  script.ShebangSupport
+
+	beforeLoad func(context.Context, CacheMiss) string
 
 	idleTimers   sync.Pool    // of *deadlineTimer
 	batchCallers atomic.Int32 // concurrent calls of Batcher.Run
@@ -52,7 +67,7 @@ type Transport struct {
 func New(cfg Config) *Transport {
 	return &Transport{
 		conn: cfg.Conn, clock: cfg.Clock, tasks: cfg.Tasks, replicas: cfg.Replicas,
-		health: newHealth(cfg), layout: newLayout(cfg),
+		health: newHealth(cfg), layout: newLayout(cfg), beforeLoad: cfg.BeforeLoad,
 	}
 }
 
@@ -65,24 +80,35 @@ func (t *Transport) Layout() *Layout { return t.layout }
 // Run runs a script without batching, and times out at deadline. It uses only the values of ctx. Cancellation would not
 // stop a request that was already sent, and would make the Redis client discard its connection.
 func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
-	return t.send(ctx, deadline, keys, func(ctx context.Context) (any, error) { return s.Run(ctx, t.conn, &t.shebang, keys, args) })
+	return t.send(ctx, deadline, keys, func(r *requestContext) (any, error) {
+		return s.RunLoading(r, t.conn, &t.shebang, keys, args, func(src string) string {
+			if t.beforeLoad == nil {
+				return src
+			}
+
+			missed := t.clock.NowOrEarlier()
+			src = t.beforeLoad(ctx, CacheMiss{Call: script.Call{Keys: keys, Args: args}, Script: s, Source: src, Sent: r.sent, Deadline: deadline})
+			r.sent = r.sent.Add(t.clock.NowOrEarlier().Sub(missed)) // the wait must not count as latency
+			return src
+		})
+	})
 }
 
 // send calls request with the deadline, and records the outcome for the server of keys.
-func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []string, request func(context.Context) (any, error)) (any, error) {
+func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []string, request func(*requestContext) (any, error)) (any, error) {
 	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleTimers: &t.idleTimers}
 	defer r.free()
 
-	sent := t.clock.NowOrEarlier()
+	r.sent = t.clock.NowOrEarlier()
 	reply, err := request(r)
 	now := t.clock.NowOrEarlier()
 	if err == nil {
-		t.health.recordReply(sent, now)
+		t.health.recordReply(r.sent, now)
 		return reply, nil
 	}
 
-	t.health.recordError(keys, sent, now, err)
-	return reply, errorForCaller(ctx, r.deadline, err, t.health.isTooShortToJudge(sent, now))
+	t.health.recordError(keys, r.sent, now, err)
+	return reply, errorForCaller(ctx, r.deadline, err, t.health.isTooShortToJudge(r.sent, now))
 }
 
 // RunReplicated is like Run, but also waits for replicas. Unlike Run, it returns when ctx is canceled.

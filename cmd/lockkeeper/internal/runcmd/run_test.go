@@ -312,6 +312,20 @@ func TestRunForwardsSignalsAndHoldsLockUntilExit(t *testing.T) {
 	assert.False(t, isHeld(t, server, "x"), "the lock must be released when the command exits")
 }
 
+func TestRunWarnsIfCommandIgnoresSIGTERM(t *testing.T) {
+	testcost.Long(t, "waits for a TTL")
+	t.Parallel()
+	server := redistest.Start(t)
+	process := startScript(t, server.URL(), "trap '' TERM; "+exitOnSIGHUP(7), "--quiet", "--ttl", "5s", "x")
+	process.WaitForLog("ready")
+
+	process.SendSignal(syscall.SIGTERM)
+	process.WaitForLog("the command was told to stop, but still holds its lock")
+
+	assert.True(t, isHeld(t, server, "x"), "the lock must be held while the command runs")
+	assert.Equal(t, process.SignalAndWait(syscall.SIGHUP), 7)
+}
+
 // waitForPID returns the process ID that the command prints.
 func waitForPID(process *clitest.Process) int {
 	process.T.Helper()
