@@ -125,6 +125,31 @@ func TestKeyedUpdateWithSeveralStatementsHoldsItsList(t *testing.T) {
 	}, ticketQueue("patches", patchTicket, logTicket), ticketQueue("corrections", patchTicket), newTickets())
 }
 
+// An application that caps its list would trim the entries that stayed in Redis.
+func TestListThatWaitsForARowIsStillConsumed(t *testing.T) {
+	testcost.Long(t, "waits for retries")
+	t.Parallel()
+	const burst = 2500 // more than may wait behind a violated foreign key
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ticketQueue("patches", patchTicket, logTicket), newTickets())
+	env.Exec(createTickets, "INSERT INTO tickets VALUES (1, 'new')")
+	createHistory(env)
+	pauseMapping(env, "tickets")
+	env.StartWorker("a", env.Sink, nil)
+	pushTicket(env, "patches", 7, "paid") // this ticket is never inserted
+	for range burst {
+		pushTicket(env, "patches", 1, "paid")
+	}
+	env.WaitForRows(countStored, fmt.Sprint(burst+1))
+
+	pushTicket(env, "patches", 1, "shipped")
+
+	env.WaitForRows(countStored, fmt.Sprint(burst+2))
+	env.Resume("tickets")
+	env.WaitForRows(countStored, "0")
+	env.AssertRows(selectHistory+" LIMIT 2", "7;1")
+	env.AssertRows(selectTickets, "1 shipped")
+}
+
 // The insert of ticket 1 waits behind its removal, the removal behind its patch, and the patch behind that of ticket 7.
 func TestKeyedUpdateDoesNotWaitForInsertBehindItsOwnList(t *testing.T) {
 	testcost.Long(t, "waits for retries")
