@@ -42,9 +42,6 @@ type Parked struct {
 	// column values, runs custom code, or is unknown. The row itself is not checked.
 	MayOverwrite bool `json:"may_overwrite,omitempty"`
 
-	// IsDelta reports that the entry was consumed from a counter: its mapping adds it to a column.
-	IsDelta bool `json:"-"`
-
 	// Unlisted, if nonzero, is the number of consumed entries that this record summarizes, because Redis lists only
 	// the oldest 10,000. Dropping the record drops those entries. Retrying it retries everything that its mapping
 	// has parked.
@@ -112,7 +109,7 @@ func (e *Engine) GetParked(ctx context.Context, names ...string) ([]Parked, erro
 	return e.exportParked(ctx, list)
 }
 
-// exportParked converts stored records, and sets MayOverwrite and IsDelta from the current mappings.
+// exportParked converts stored records, and sets MayOverwrite from the current mappings.
 func (e *Engine) exportParked(ctx context.Context, stored []ledger.Parked) ([]Parked, error) {
 	parked := lists.Map(stored, newParked)
 
@@ -129,7 +126,6 @@ func (e *Engine) exportParked(ctx context.Context, stored []ledger.Parked) ([]Pa
 	for i := range parked {
 		p := &parked[i]
 		p.MayOverwrite = p.Taken && order.Matters(p.Key)
-		p.IsDelta = p.Taken && order.Adds(p.Key)
 	}
 	return parked, nil
 }

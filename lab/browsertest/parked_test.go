@@ -85,7 +85,7 @@ mappings:
 	redis.Do(t, "SET", "hits:8", "5")
 	perform(t, tab, emulatePhone(), chromedp.Navigate(operatorURL(serveWithUsers(t, redis), ownSite, "/flush/counters")))
 	waitForText(t, tab, "A retry uses the stored value")
-	waitForText(t, tab, "add the intended amount to the counter again, and drop this entry")
+	waitForText(t, tab, "add the intended amount again, and drop this entry")
 
 	pressButton(t, tab, "Retry")
 

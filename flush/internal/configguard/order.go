@@ -11,7 +11,6 @@ import (
 type WriteOrder struct {
 	ordered   []*rows.Pattern // the key patterns of the take mappings for which order matters
 	unordered []*rows.Pattern // those of the other take mappings
-	adding    []*rows.Pattern // those of the take mappings that have a "merge: add" column
 }
 
 // WriteOrderOf returns the WriteOrder of some mappings.
@@ -24,9 +23,6 @@ func newWriteOrder(rec record) (o WriteOrder) {
 	for _, m := range rec {
 		if m.isRemoved() || !m.IsTaken {
 			continue
-		}
-		if len(m.Added) > 0 {
-			o.adding = append(o.adding, m.parseKeys())
 		}
 		if m.IgnoresOrder {
 			o.unordered = append(o.unordered, m.parseKeys())
@@ -45,9 +41,6 @@ func (o WriteOrder) Matters(redisKey string) bool {
 	// If the Redis key's mapping is unknown, assume that order matters.
 	return !matchesAny(o.unordered, redisKey)
 }
-
-// Adds reports whether the entries of a Redis key are deltas that are added to a column.
-func (o WriteOrder) Adds(redisKey string) bool { return matchesAny(o.adding, redisKey) }
 
 func matchesAny(patterns []*rows.Pattern, redisKey string) bool {
 	for _, p := range patterns {
