@@ -105,7 +105,8 @@ func TestOutageIsVisibleFarDownThePage(t *testing.T) {
 	}
 }
 
-func TestBreakResultEndsWithTheNextHolder(t *testing.T) {
+// A busy lock changes hands sooner than anyone can read the warning.
+func TestBreakResultOutlastsTheNextHolder(t *testing.T) {
 	tab, env, dashboard := openReport(t)
 	orders := env.Locks.Mutex("orders", lockkeeper.WithTTL(time.Hour))
 	_, err := orders.Try(binarytest.Context(t))
@@ -117,5 +118,7 @@ func TestBreakResultEndsWithTheNextHolder(t *testing.T) {
 
 	env.Server.Do(t, "SET", "lockkeeper:orders", "another program")
 
-	waitForCount(t, tab, "#result", 0)
+	waitForText(t, tab, "another program")
+	waitForRefresh(t, tab)
+	waitForText(t, tab, "may keep working until then")
 }
