@@ -179,8 +179,7 @@ func TestFutureTimesDoNotDecideWhetherJobIsLate(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			isLateAfter := func(d time.Duration) bool {
-				found := jobstore.Snapshot{Succeeded: runAt(0),
-					State: jobstore.State{Now: clockStart.Add(d), Created: storedAt(-time.Hour), DoneUntil: storedAt(0)}}
+				found := jobstore.Snapshot{Succeeded: runAt(0), Now: clockStart.Add(d), Created: storedAt(-time.Hour), DoneUntil: storedAt(0)}
 				tt.edit(&found)
 				status := (&Job{When: Every(time.Minute)}).statusOf(found, nil)
 				return status.Late()

@@ -87,7 +87,7 @@ func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Ins
 			}
 
 			missed := t.clock.NowOrEarlier()
-			src = t.beforeLoad(ctx, CacheMiss{Call: script.Call{Keys: keys, Args: args}, Script: s, Source: src, Sent: r.sent, Deadline: deadline})
+			src = t.beforeLoad(ctx, CacheMiss{Keys: keys, Args: args, Script: s, Source: src, Sent: r.sent, Deadline: deadline})
 			r.sent = r.sent.Add(t.clock.NowOrEarlier().Sub(missed)) // the wait must not count as latency
 			return src
 		})
