@@ -124,19 +124,18 @@ type restartPause struct {
 	until core.Instant
 }
 
-// slowMiss is the time to a NOSCRIPT from which the link is too slow to ask the server for its uptime.
-const slowMiss = time.Second
-
 // pauseAfterRestart delays a script that grants locks if the server has just started, and returns the source to send. A
 // caller that finds the script in the cache therefore knows that another has already paused.
 func (c *Client) pauseAfterRestart(ctx context.Context, miss transport.CacheMiss) string {
 	request := lockproto.Request{Script: miss.Script, Keys: miss.Keys, Args: miss.Args}
-	now := c.clock.Now()
-	if !c.mayRestart || !c.scripts.MayGrant(request) || now.Sub(miss.Sent) > slowMiss {
+	if !c.mayRestart || !c.scripts.MayGrant(request) {
 		return miss.Source
 	}
 
-	server, err := c.readServer(context.WithoutCancel(ctx), miss.Keys[0], miss.Deadline.Sub(now)/3) // leaves time for the script
+	// The query leaves time for the script. On a slow link, it takes the place of the pause.
+	now := c.clock.Now()
+	timeout := min(miss.Deadline.Sub(now)/3, core.RestartPause)
+	server, err := c.readServer(context.WithoutCancel(ctx), miss.Keys[0], timeout)
 	hasDeadConnection := breaker.MayBeRestarting(err) && !errors.Is(err, context.DeadlineExceeded)
 	if !hasDeadConnection && !server.MayHaveHolders(time.Duration(now)) { // the clock began with the client
 		return miss.Source

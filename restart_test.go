@@ -223,6 +223,25 @@ func TestCallerPausesAfterRestart(t *testing.T) {
 	}
 }
 
+// A proxy can hold a request until Redis is back.
+func TestRequestThatOutlastedRestartPauses(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		const downtime = 1500 * ms
+		redis := newRestartingRedis()
+		client, conn := redis.connect(t, lockkeeper.Config{})
+		advanceClock(time.Minute)
+		redis.restartEmpty()
+		backAt := time.Now().Add(downtime)
+		conn.injectFault(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+			return addLatency(time.Until(backAt), 0)(ctx, c, run)
+		})
+
+		mustTry(t, client.Mutex("orders"))
+
+		assertElapsed(t, backAt, restartPause)
+	})
+}
+
 func TestShortDeadlineStillLoadsScriptOverSlowLink(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		redis := newRestartingRedis()
