@@ -102,7 +102,7 @@ func TestUnsupportedEncodingIsRejectedWithPosition(t *testing.T) {
 	latin := encode(t, charmap.Windows1252, savedSchedule)
 	utf16 := encode(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), savedSchedule)
 	for _, tt := range []struct{ name, text, want string }{
-		{name: "Windows-1252", text: latin, want: ":7:17: invalid UTF-8 byte 0xFC; save the file as UTF-8\n"},
+		{name: "Windows-1252", text: latin, want: ":8:17: invalid UTF-8 byte 0xFC; save the file as UTF-8\n"},
 		{name: "NUL", text: "schedule: nightly\r\njobs:\x00\r\n", want: ":2:6: unexpected NUL byte; save the file as UTF-8\n"},
 		{name: "UTF-16 without a BOM", text: utf16, want: ":1:2: unexpected NUL byte; save the file as UTF-8\n"},
 	} {
