@@ -36,7 +36,8 @@ const minTicketTTL = 10 * time.Millisecond
 func (r *lockedRun) holdAfterExit(ctx context.Context, lease *lockkeeper.Lease, end time.Time, code int) error {
 	keyExpiry := lease.Deadline().Add(r.margin())
 	shortfall := end.Sub(keyExpiry)
-	if r.isSharer() && shortfall <= 0 { // otherwise, first make sure that Redis works: a failed Pass releases the lock
+	lastsTooLong := -shortfall > r.minHold/10
+	if r.isSharer() && lastsTooLong { // otherwise, first make sure that Redis works: a failed Pass releases the lock
 		return r.passToTicket(ctx, lease, end)
 	}
 

@@ -195,6 +195,10 @@ func TestMinHoldIsNotRetriedInVain(t *testing.T) {
 		{name: "TTL covers the hold", flags: "--min-hold 30m", fail: rejectWrites, end: (*minHoldRun).endCommand},
 		{name: "TTL equals the hold", flags: "--min-hold 1h", fail: rejectWrites, end: (*minHoldRun).endCommand},
 		{
+			name: "TTL of a slot barely covers the hold", flags: "--min-hold 59m --slots 2",
+			fail: rejectWrites, end: (*minHoldRun).endCommand,
+		},
+		{
 			name: "TTL of a slot equals the hold", flags: "--min-hold 1h --slots 2",
 			fail: rejectWrites, end: (*minHoldRun).endCommand,
 		},
