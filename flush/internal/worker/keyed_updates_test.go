@@ -127,7 +127,7 @@ func TestKeyedUpdateWithSeveralStatementsHoldsItsList(t *testing.T) {
 
 // An application that caps its list would trim the entries that stayed in Redis.
 func TestListThatWaitsForARowIsStillConsumed(t *testing.T) {
-	testcost.Long(t, "waits for retries")
+	testcost.Bulk(t)
 	t.Parallel()
 	const burst = 2500 // more than may wait behind a violated foreign key
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ticketQueue("patches", patchTicket, logTicket), newTickets())
