@@ -326,7 +326,8 @@ func (d *deployment) checkLocks() {
 	watching := clitest.StartCommand(t, watch)
 	lines.WaitForLine("report")
 
-	stuck := d.start("run", "stuck", "--ttl", "10s", "--", "sleep", "600")
+	stuck := d.start("run", "stuck", "--ttl", "10s", "--", "sh", "-c", "echo working >&2; exec sleep 600")
+	stuck.WaitForLog("working") // a grant whose reply has timed out is listed too, but run replaces it
 	lines.WaitForLine("stuck")
 	var locks []struct {
 		Holder struct{ Fence string }
