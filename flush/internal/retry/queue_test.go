@@ -102,6 +102,41 @@ func TestEntryBehindAnOrphanHasNoRetryOfItsOwn(t *testing.T) {
 	}
 }
 
+// The row that the entries wait for may be among the new entries, and a large backlog always has some that are due.
+func TestRetriesThatKeepWaitingTakeTurnsWithNewEntries(t *testing.T) {
+	cases := map[string]struct {
+		waitsAgain, hasNewEntries bool
+		wantDue                   int
+	}{
+		"the retry had to wait again": {waitsAgain: true, hasNewEntries: true, wantDue: 0},
+		"there are no new entries":    {waitsAgain: true, wantDue: 2},
+		"the retry was written":       {hasNewEntries: true, wantDue: 1},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture()
+			first, second := f.consumedRow(1), f.consumedRow(2)
+			first.AwaitRow()
+			second.AwaitRow()
+			f.park(first)
+			f.park(second)
+			f.nextBatch(0)
+			f.queue.Start(&f.plan, []int64{entryID(1)})
+			if tc.waitsAgain {
+				f.park(first)
+			}
+			f.queue.Finish(&f.plan, 0, f.now)
+			later := f.now.Add(time.Minute)
+
+			f.queue.BeginTurn(tc.hasNewEntries)
+
+			assert.Len(t, f.queue.Due(later), tc.wantDue)
+			f.queue.BeginTurn(tc.hasNewEntries)
+			assert.Greater(t, len(f.queue.Due(later)), 0, "the next turn belongs to the retries")
+		})
+	}
+}
+
 // Drains and other jobs use these IDs to tell whether an entry from before their cutoff is still waiting.
 func TestBacklogReportsOldestAndNewestEntry(t *testing.T) {
 	f := newFixture()
