@@ -1,6 +1,8 @@
-# The parts of make test-all and make test-versions. "plain" means without -race.
+# The parts of make test-ci, make test-all and make test-versions. "plain" means without -race.
 #
 #   Target                          Tests
+#   test-plain-long                 Main module except testcost.Bulk
+#   test-race-short                 Short, CONCURRENT_PACKAGES
 #   test-race-root                  Main module except NO_RACE_PATTERN
 #   test-plain-root                 NO_RACE_PATTERN
 #   test-plain-bulk                 testcost.Bulk
@@ -10,7 +12,10 @@
 #   test-plain-browser              Dashboard
 #   test-versions-{oldest,newest}   Short, pinned servers (nightly)
 
-TEST_PARTS := test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-race-endtoend \
+# CI must finish within 90 minutes on two cores. The race detector more than triples the CPU time of a test.
+CI_PARTS := test-plain-long test-race-short test-race-endtoend test-plain-browser test-plain-lab
+
+ALL_PARTS := test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-race-endtoend \
 	test-plain-browser test-plain-redis test-plain-valkey
 
 # timed-TARGET makes TARGET and prints its duration. It also appends that line to the file DURATIONS, if that is set.
@@ -33,11 +38,13 @@ test-race-%: export GORACE := atexit_sleep_ms=0
 test-race-root:
 	@$(call gotest,.) $(RACE) $$($(LIST_PACKAGES) | grep -Ev '$(NO_RACE_PATTERN)')
 
-# $(call remaining,PATTERN) lists the matching packages. AFTER_TEST=1 omits those that make test has run in full.
-remaining = $(LIST_PACKAGES) | grep -E '$(1)'$(if $(AFTER_TEST), | xargs scripts/remaining-packages.sh)
-
 test-plain-root:
-	@packages=$$($(call remaining,$(NO_RACE_PATTERN))) && $(call gotest,.) $$packages
+	@$(call gotest,.) $$($(LIST_PACKAGES) | grep -E '$(NO_RACE_PATTERN)')
+
+# The longest packages start first. Those that make test has run in full are omitted.
+test-plain-long:
+	@packages=$$($(LIST_PACKAGES) | xargs scripts/remaining-packages.sh) && \
+	$(call gotest,.) $$(scripts/bulk-tests.sh | sed -n 's/^-run/-skip/p') ./packaging ./flush ./schedule ./flush/internal/worker $$packages
 
 test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)
@@ -45,6 +52,13 @@ test-plain-bulk:
 # These tests are slow, and their results don't depend on a server's version.
 EVENT_TABLES := StartedTickEndsInOneSuccessOrOneAlert|FreeSemaphoreChangesNoOutcome|SemaphoreEvents|OneOffJobEvents
 SIMULATIONS  := ^Test(Simulation|Fleet(WithSemaphore)?$$|NoLocalTimeTwice|TickRunsOnceIfZoneDatabasesDiffer|$(EVENT_TABLES))
+
+# The tests of flush and worker also run the goroutines of the other flush packages.
+CONCURRENT_PACKAGES := ./flush ./flush/internal/worker . ./schedule ./adapters/... ./internal/{admin,redis}/... \
+	./internal/{hostcall,lock/tasks,logging} ./lockkeepertest ./cmd/lockkeeper/internal/{child,metrics,runcmd,servecmd}
+
+test-race-short:
+	@$(call gotest,.) -short $(RACE) -skip '$(SIMULATIONS)' $(CONCURRENT_PACKAGES)
 
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
 # simulations and miniredis use no server, and SQLite stands for all databases.
