@@ -43,7 +43,8 @@ func TestSuspendedSchedulersJobIsKilledBeforeItsLockExpires(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	const (
-		detached = "setsid sleep 600 & echo $! >> OUT; "
+		// A process that starts its own session after Ctrl-Z can't be found, so the script waits for that session.
+		detached = "setsid sh -c 'touch OUT.detached; exec sleep 600' & echo $! >> OUT; until [ -e OUT.detached ]; do sleep 0.1; done; "
 		late     = "timeout 600 sleep 600 & echo $! >> OUT; " // in a process group that doesn't exist at Ctrl-Z
 		script   = "echo $$ >> OUT; " + detached + "echo began >> OUT; until [ -e OUT.go ]; do sleep 0.1; done; " + late + "echo ready >> OUT; wait"
 	)
