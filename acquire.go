@@ -321,7 +321,7 @@ func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now, deadlin
 	c.mu.Lock()
 	wq.handleResult(now, &r, result)
 	if overdue != nil {
-		c.tasks.Start(func() { wq.awaitLateGrant(overdue) })
+		c.tasks.Start(func() { wq.awaitLateReply(overdue) })
 	}
 }
 

@@ -153,7 +153,7 @@ func (c *Client) pauseAfterRestart(ctx context.Context, miss transport.CacheMiss
 		return miss.Source + "\n"
 	}
 
-	// A hurried call spares half of its time. A request that has used up its own on reconnecting times out, and is retried.
+	// Pause for at most half of the timeout. A request that spent the other half reconnecting times out, and is retried.
 	spare := min(miss.Deadline.Sub(miss.Sent), c.clock.DeadlineOf(ctx).Sub(now)) / 2
 	_ = c.clock.SleepUntil(c.tasks.Context(), min(until, now.Add(spare), miss.Deadline)) // Close ends the pause
 	return miss.Source
