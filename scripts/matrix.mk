@@ -12,7 +12,7 @@
 #   test-plain-browser              Dashboard
 #   test-versions-{oldest,newest}   Short, pinned servers (nightly)
 
-# CI must finish within 90 minutes on two cores. The race detector more than triples the CPU time of a test.
+# CI must finish within 90 minutes on two cores.
 CI_PARTS := test-plain-long test-race-short test-race-endtoend test-plain-browser test-plain-lab
 
 ALL_PARTS := test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-race-endtoend \
@@ -42,9 +42,10 @@ test-plain-root:
 	@$(call gotest,.) $$($(LIST_PACKAGES) | grep -E '$(NO_RACE_PATTERN)')
 
 # The longest packages start first. Those that make test has run in full are omitted.
+test-plain-long: export LOCKKEEPER_BULK := 0
 test-plain-long:
 	@packages=$$($(LIST_PACKAGES) | xargs scripts/remaining-packages.sh) && \
-	$(call gotest,.) $$(scripts/bulk-tests.sh | sed -n 's/^-run/-skip/p') ./packaging ./flush ./schedule ./flush/internal/worker $$packages
+	$(call gotest,.) ./packaging ./flush ./schedule ./flush/internal/worker $$packages
 
 test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)

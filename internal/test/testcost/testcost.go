@@ -14,13 +14,18 @@ func Long(tb testing.TB, what string) {
 	}
 }
 
-// Bulk skips a test under -short or the race detector, unless LOCKKEEPER_BULK is set. Use it for tests that run a lot
-// of data, many cases or every cluster slot through code that other tests also cover.
+// Bulk skips a test under -short or the race detector. LOCKKEEPER_BULK=1 always runs it, and LOCKKEEPER_BULK=0 never does.
+// Use it for tests that run a lot of data, many cases or every cluster slot through code that other tests also cover.
 //
 // The call must be the first line of a test function, because scripts/bulk-tests.sh finds the test by it.
 func Bulk(tb testing.TB) {
 	tb.Helper()
-	if (testing.Short() || hasRaceDetector) && os.Getenv("LOCKKEEPER_BULK") == "" {
+	isSelected := !testing.Short() && !hasRaceDetector
+	if setting := os.Getenv("LOCKKEEPER_BULK"); setting != "" {
+		isSelected = setting != "0"
+	}
+
+	if !isSelected {
 		tb.Skip("make test-all runs the bulk tests, without the race detector")
 	}
 }
