@@ -72,25 +72,7 @@ jobs:
           path: /tmp/flushchaos-*/**/*.log
 
   full:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 180
-    env:
-      GOGC: 400
-    container: # as in ci.yml
-      image: golang:1.27-bookworm
-      options: --privileged --init --shm-size=1g
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # the tests of upgrades build the previous release
-          persist-credentials: false
-      - name: Let git use the checkout, which belongs to the runner's user
-        run: git config --system --add safe.directory '*'
-      - name: Install micromamba, which installs MySQL, Valkey and the newest Redis
-        uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - run: make test-all
+    uses: ./.github/workflows/ci.yml
 
   govulncheck:
     runs-on: ubuntu-24.04
