@@ -97,6 +97,9 @@ func (c *Client) watchForRestart(ctx context.Context, key string) {
 	case isBroken:
 		w.notBefore = now.Add(brokenWatchPause)
 		c.renewNowLocked()
+	case breaker.MayBeRestarting(err): // a restart during SUBSCRIBE looks like a proxy without Pub/Sub
+		w.notBefore = now.Add(refusedWatchPause)
+		c.renewNowLocked()
 	default:
 		w.notBefore = now.Add(refusedWatchPause)
 	}

@@ -99,6 +99,20 @@ func TestHolderNoticesRestartImmediately(t *testing.T) {
 	}
 }
 
+func TestHolderNoticesRestartWhileSubscribing(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		redis := newRestartingRedis()
+		client, conn := redis.connect(t, lockkeeper.Config{TTL: time.Hour})
+		lease := mustTry(t, client.Mutex("orders"))
+
+		conn.failSubscribe(io.EOF)
+		redis.restartEmpty()
+		advanceClock(restartPause - ms)
+
+		assert.ErrorIs(t, lease.Err(), lockkeeper.ErrLost)
+	})
+}
+
 func TestHolderSubscribesOnlyForLongLeases(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		client, conn := newRestartingRedis().connect(t, lockkeeper.Config{TTL: time.Hour})
@@ -130,11 +144,12 @@ func TestHolderStaysQuietWithoutSubscription(t *testing.T) {
 		maxClients   string
 		subscribeErr error
 		wantAttempts int
+		wantRenewals int
 	}{
 		{name: "few connections", maxClients: "20"},
 		{name: "hidden limit"},
 		{name: "denied channel", maxClients: "10000", subscribeErr: errChannelDenied, wantAttempts: 1},
-		{name: "a proxy closes the connection", maxClients: "10000", subscribeErr: errNetwork, wantAttempts: 1},
+		{name: "a proxy closes the connection", maxClients: "10000", subscribeErr: io.EOF, wantAttempts: 1, wantRenewals: 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -150,7 +165,7 @@ func TestHolderStaysQuietWithoutSubscription(t *testing.T) {
 
 				assert.NoError(t, lease.Err())
 				assert.Equal(t, conn.subscribeCount(), tt.wantAttempts)
-				assert.Equal(t, conn.requestCount(allScripts), 2, "the acquire, and one look at the server")
+				assert.Equal(t, conn.requestCount(allScripts), 2+tt.wantRenewals, "the acquire, one look at the server, and the renewals")
 				assert.Equal(t, log.String(), "")
 			})
 		})
