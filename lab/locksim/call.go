@@ -204,7 +204,8 @@ func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 	}
 
 	hasNewestFailed := l.failedSent > l.answeredSent && l.holds == 0 && l.until < l.failed // and no hand-off has brought the lock since
-	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at || hasNewestFailed
+	isAsking := l.asking > 0 || l.missedScript > l.at
+	lacksAnswer := l.at < c.from || isAsking || l.failed > 0 && l.failed >= l.at || hasNewestFailed
 	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && sim.inFaultWindow(p.name, c.from, now) {
 		all = append(all, "unavailable")
 	}

@@ -67,6 +67,8 @@ type observedState struct {
 	heldAt  oracle.Time // of the last answer to the line that another has the lock
 	ranLate oracle.Time // of the last answer that the server has run a request too late
 
+	missedScript oracle.Time // of the last NOSCRIPT for a request of the line, which may then pause before it is sent again
+
 	batched map[told]oracle.Time // when the last batched acquire with each outcome was sent
 }
 

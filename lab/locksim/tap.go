@@ -211,6 +211,10 @@ func (sim *simulation) answered(q *query, reply any, err error) {
 	}
 
 	if errors.As(err, &refused) && refused.Code == "NOSCRIPT" && q.short {
+		if q.waits() {
+			q.p.on(q.lock).missedScript = now
+		}
+
 		return
 	}
 
