@@ -21,6 +21,7 @@ type owner struct {
 	grant     time.Duration // the shortest TTL that a hand-off gives it
 	waits     bool          // it has asked for a place in the line
 	heldSent  oracle.Time   // when the last request was sent that was answered "held"
+	heldBegan oracle.Time   // the same, by query.began
 	heldAt    int64         // the server's time in that answer, in µs
 	heldFence uint64        // the holder's fence in that answer
 	seen      sighting

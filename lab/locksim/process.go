@@ -47,7 +47,8 @@ type process struct {
 	closing bool
 	dead    bool
 
-	firstReply oracle.Time // when a script first succeeded
+	firstReply oracle.Time                     // when a script first succeeded
+	began      map[context.Context]oracle.Time // when each request was first sent
 }
 
 // An observedState is the state of a lock as its process knows it.
@@ -129,6 +130,7 @@ func (s *slot) replace() {
 	p := &process{
 		sim: sim, name: fmt.Sprintf("p%d.%d", s.index, s.count), margin: sim.margins[s.index],
 		known: make(map[string]*observedState), born: sim.now(), firstReply: oracle.Never,
+		began: make(map[context.Context]oracle.Time),
 	}
 	p.link = sim.server.link(p.name, source(sim.seed, 4, uint64(s.index), uint64(s.count)))
 	conn := p.connect(sim.rueidis[s.index])

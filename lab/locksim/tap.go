@@ -124,8 +124,9 @@ type query struct {
 	kind  string
 	lock  string
 	sent  oracle.Time
-	short bool      // it names the script by its hash
-	batch batchKind // that carried it
+	began oracle.Time // before sent if it repeats a request that got NOSCRIPT
+	short bool        // it names the script by its hash
+	batch batchKind   // that carried it
 	keys  []string
 	args  []string
 	owner *owner // acquire, adopt, release
@@ -151,6 +152,11 @@ func (sim *simulation) asks(p *process, ctx context.Context, kind string, keys, 
 
 	q := &query{p: p, kind: kind, lock: keys[0], sent: sim.now(), keys: keys, args: args}
 	q.call, _ = ctx.Value(callKey{}).(*call)
+	if _, ok := p.began[ctx]; !ok {
+		p.began[ctx] = q.sent
+	}
+
+	q.began = p.began[ctx]
 	sim.ops++
 	switch kind {
 	case "acquire", "adopt":
@@ -228,9 +234,9 @@ func (sim *simulation) answered(q *query, reply any, err error) {
 	}
 
 	if k := q.p.on(q.lock); q.waits() && err != nil {
-		k.failedSent = max(k.failedSent, q.sent)
+		k.failedSent = max(k.failedSent, q.began)
 	} else if q.waits() {
-		k.answeredSent = max(k.answeredSent, q.sent)
+		k.answeredSent = max(k.answeredSent, q.began)
 	}
 
 	if err != nil {
@@ -275,7 +281,7 @@ func (sim *simulation) repliedTo(q *query, o *owner, reply any, err error, unsur
 	case word == "late":
 		q.p.on(q.lock).ranLate = now
 		sim.note(q.p.name, "is told: too late", q.lock, o.token)
-		if o.heldSent > 0 || q.sent < q.p.on(q.lock).answeredSent {
+		if o.heldSent > 0 || q.began < q.p.on(q.lock).answeredSent {
 			told = toldLate
 		}
 	case word == "held" || word == "full" || word == "paused":
@@ -284,6 +290,7 @@ func (sim *simulation) repliedTo(q *query, o *owner, reply any, err error, unsur
 		op.Kind, op.Outcome = oracle.Acquire, oracle.No
 		sim.did(q, op)
 		o.held(q.sent, digits(list[3]), fenceOf(value))
+		o.heldBegan = max(o.heldBegan, q.began)
 		o.sees(value, time.Duration(digits(list[2]))*time.Millisecond)
 		sim.note(q.p.name, "is told: held", q.lock, value)
 	default:
@@ -302,7 +309,7 @@ func (sim *simulation) repliedTo(q *query, o *owner, reply any, err error, unsur
 	}
 
 	// The process ignores answers for an owner that it is giving up, and the failure of a request that a later one has overtaken.
-	if q.waits() && !o.leaving && ((told != toldTrouble && told != toldLate) || q.sent >= o.heldSent) {
+	if q.waits() && !o.leaving && ((told != toldTrouble && told != toldLate) || q.began >= o.heldBegan) {
 		q.p.tells(q.lock, told)
 	}
 
