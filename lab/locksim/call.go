@@ -142,7 +142,7 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 		switch {
 		case c.told == toldHeld:
 			all = append(all, "held")
-		case sim.inFaultWindow(p.name, c.from, now), c.mayHaveTimedOutInSpike(now):
+		case sim.inFaultWindow(p.name, c.from, now), c.mayHaveTimedOutInSpike(now), over && c.mayTakeSpikeForFailure(now):
 			all = append(all, "unavailable")
 		}
 
@@ -185,6 +185,14 @@ func (c *call) mayHaveTimedOutInSpike(now oracle.Time) bool {
 	validity := c.ttl - marginOf(c.p.margin, c.ttl)
 	slowestRoundTrip := 2 * spikeFactor * c.k.sim.latency
 	return time.Duration(now-c.from) >= validity && slowestRoundTrip > validity/2
+}
+
+// mayTakeSpikeForFailure reports whether a call was long enough for the client to blame Redis, but short enough for one slow
+// round trip to outlast it. Seed 270876 shows this.
+func (c *call) mayTakeSpikeForFailure(now oracle.Time) bool {
+	const minFailureTimeout = 40 * time.Millisecond // see transport.Health.FailureTimeout
+	waited := time.Duration(now - c.from)
+	return minFailureTimeout < waited && waited < 2*spikeFactor*c.k.sim.latency
 }
 
 // allowedAtEnd is allowed for a waiting call whose context has ended.
