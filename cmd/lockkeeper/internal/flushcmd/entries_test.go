@@ -4,9 +4,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -196,4 +198,27 @@ func TestTakeRefusesEviction(t *testing.T) {
 	env := clitest.NewFlushEnv(t, "", evicting).UseTakeMappings("")
 
 	env.Flush("run", "--allow-eviction").Assert(t, cli.ExitUnavailable, "", "take mappings require noeviction")
+}
+
+func TestDrainWaitsForStandbyWhileCrashedWorkerHasLock(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a worker that never comes")
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
+	crashed := startActiveWorker(env)
+	startWorker(env)
+	awaitWaiters(env, 1)
+	crashed.SignalAndWait(syscall.SIGKILL)
+	for id, report := range env.Redis.HGetAll(t.Context(), lockKey+":members").Val() {
+		if strings.Contains(report, pidSuffix(crashed)+`"`) {
+			env.Server.Do(t, "HDEL", lockKey+":members", id) // instead of waiting for the report to age
+		}
+	}
+	env.Server.Do(t, "INCR", "likes:1")
+
+	longerThanScansWait := flush.MemberTimeout + 2*time.Second
+	env.Flush("drain", "--timeout", longerThanScansWait.String()).Assert(t, cli.ExitTimeout, "", "not drained within")
+
+	expireLock(env)
+	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
+	assertQuery(env, postsQuery, "100 11")
 }
