@@ -222,3 +222,25 @@ func TestDrainWaitsForStandbyWhileCrashedWorkerHasLock(t *testing.T) {
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	assertQuery(env, postsQuery, "100 11")
 }
+
+func TestStrictDrainListsWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
+	strict := []string{"--strict", "--timeout", "1m"}
+	env.Flush("drain", strict...).Assert(t, cli.ExitFailed, "", "NO ACTIVE PROCESS: ")
+
+	env.Server.Do(t, "HSET", "views", "post_1", "5", "post_2", "5", "total", "10")
+	env.Server.Do(t, "INCR", "likes:1")
+	startRegisteredWorker(env)
+
+	failed := env.Flush("drain", strict...)
+	failed.Assert(t, cli.ExitFailed, "", "PARKED KEYS: 1 entry can't be written")
+	assert.Contains(t, failed.Stderr, "NO MATCHING KEYS: mapping events")
+
+	env.Exec("INSERT INTO post VALUES (2, 0, 0)")
+	env.Flush("parked retry", "views").Assert(t, cli.ExitOK, "", "")
+	env.Server.Do(t, "RPUSH", "log", `{"n":1}`)
+
+	env.Flush("drain", strict...).Assert(t, cli.ExitOK, "is drained", "")
+	assertQuery(env, postsQuery, "105 11,5 0")
+}
