@@ -296,6 +296,57 @@ func TestConcurrentMigrationsSucceed(t *testing.T) {
 	})
 }
 
+// Supabase grants new tables to two roles: https://supabase.com/docs/guides/api/securing-your-api
+// Roles belong to the whole server, so the cases share them.
+func TestMigrateHidesTheTableFromAPublicAPI(t *testing.T) {
+	t.Parallel()
+	const asApp = "GRANT CREATE ON SCHEMA public TO fence_app; SET ROLE fence_app"
+	// The trigger stands in for another process, whose concurrent REVOKE makes this one fail.
+	const failRevokes = `CREATE SEQUENCE revokes;
+		CREATE FUNCTION fail() RETURNS event_trigger LANGUAGE plpgsql AS
+			$$BEGIN IF nextval('revokes') <= %d THEN RAISE 'tuple concurrently updated'; END IF; END$$;
+		CREATE EVENT TRIGGER fail ON ddl_command_start WHEN TAG IN ('REVOKE') EXECUTE FUNCTION fail()`
+	for _, tt := range []struct {
+		name        string
+		setup       string
+		wantExposed bool
+		wantErr     string
+	}{
+		{name: "new table", setup: "DROP TABLE lockkeeper_fence"},
+		{name: "existing table", setup: "SELECT 1"},
+		{name: "first revoke fails", setup: fmt.Sprintf(failRevokes, 1)},
+		{name: "every revoke fails", setup: fmt.Sprintf(failRevokes, 1000), wantExposed: true, wantErr: "revoke the privileges"},
+		{name: "another role owns the table", setup: asApp, wantExposed: true},
+		{name: "catalog is hidden", setup: "REVOKE SELECT ON pg_roles FROM PUBLIC; " + asApp, wantExposed: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			db := storetest.NewDatabase(t, "PostgreSQL").Open(t)
+			db.SetMaxOpenConns(1) // SET ROLE applies to one connection
+			fences, err := sqlfence.New(db, sqlfence.Postgres)
+			require.NoError(t, err)
+			storetest.Exec(t, db, `DO $$ BEGIN CREATE ROLE anon; CREATE ROLE authenticated; CREATE ROLE fence_app;
+				EXCEPTION WHEN duplicate_object THEN END $$`)
+			storetest.Exec(t, db, "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON TABLES TO anon, authenticated")
+			storetest.Exec(t, db, fences.Migration())
+			storetest.Exec(t, db, tt.setup)
+
+			err = fences.Migrate(t.Context())
+
+			if tt.wantErr == "" {
+				assert.NoError(t, err)
+			} else {
+				assert.ErrorContains(t, err, tt.wantErr)
+			}
+			for _, role := range []string{"anon", "authenticated"} {
+				const query = "SELECT has_table_privilege($1, 'lockkeeper_fence', 'SELECT, INSERT, UPDATE, DELETE')"
+				var isExposed bool
+				require.NoError(t, db.QueryRowContext(t.Context(), query, role).Scan(&isExposed))
+				assert.Equal(t, isExposed, tt.wantExposed, role)
+			}
+		})
+	}
+}
+
 // These names are equal in some collations.
 func TestSimilarNamesAreDistinctResources(t *testing.T) {
 	t.Parallel()

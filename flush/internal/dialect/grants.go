@@ -95,9 +95,8 @@ func (db *DB) RestoreRole(ctx context.Context, tx *sql.Tx) error {
 	return wrapError("restore the session's role", db.server.restoreRole(ctx, tx))
 }
 
-// HideFromPublicAPI revokes the privileges of the roles anon and authenticated on Lockkeeper's own tables, and returns
-// the statements that this takes. Supabase grants every new table to those roles, so any visitor could otherwise read and
-// delete parked entries. It skips the tables that this user doesn't own. customSQL has the job's statements.
+// HideFromPublicAPI revokes the privileges of Supabase's API roles on Lockkeeper's own tables, and returns the statements
+// that this takes. It skips the tables that this user doesn't own. customSQL has the job's statements.
 func (db *DB) HideFromPublicAPI(ctx context.Context, pool *sql.DB, customSQL string) (revokes []string, err error) {
 	return db.server.hideFromPublicAPI(ctx, db, pool, customSQL)
 }

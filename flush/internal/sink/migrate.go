@@ -115,10 +115,13 @@ func (s *SQL) createFenceTable(ctx context.Context) error {
 	if probeErr == nil {
 		return nil
 	}
-	err := s.Fence.Migrate(ctx)
+
+	// Fence.Migrate would also revoke the privileges of a role that HideFromPublicAPI spares.
+	err := s.create(ctx, s.Fence.Migration(), func() error { return s.probeFence(ctx) })
 	if err == nil {
 		return nil
 	}
+	err = fmt.Errorf("flush: create the table lockkeeper_fence: %w", err)
 
 	if s.Tables.LacksPrivilege(s.ErrorCodeOf(probeErr)) { // another user may have created the table
 		return s.addMissingGrants(ctx, errors.Join(err, s.explainFenceError(ctx, probeErr)))

@@ -101,6 +101,21 @@ func TestOwnTablesAreHiddenFromAPublicAPI(t *testing.T) {
 		env.AssertRows("SELECT count(*) FROM pg_class WHERE relname LIKE 'lockkeeper%' AND relacl::text LIKE '%anon%'", "0")
 	})
 
+	t.Run("new table for sql that switches to authenticated", func(t *testing.T) {
+		env := newEnv(t)
+		env.Exec("DROP TABLE lockkeeper_fence", "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON TABLES TO anon, authenticated")
+
+		env.EditMappings(flush.Mapping{
+			Name: "views", Keys: "views:{id}", Source: flush.Strings, Take: true,
+			Values: []flush.Column{{Name: "id", Type: flush.Int64}},
+			SQL:    []string{"SELECT set_config('role', 'authenticated', true)", "UPDATE post SET views = 0 WHERE id = :id"},
+		})
+		require.NoError(t, env.Sink.Migrate(t.Context()))
+
+		env.AssertRows(`SELECT rolname::text FROM pg_roles
+			WHERE rolname IN ('anon', 'authenticated') AND has_table_privilege(oid, 'lockkeeper_fence', 'UPDATE')`, "authenticated")
+	})
+
 	// The trigger stands in for another worker, whose concurrent REVOKE makes the first one fail.
 	t.Run("first revoke fails", func(t *testing.T) {
 		env := newEnv(t)
