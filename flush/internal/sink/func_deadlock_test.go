@@ -20,10 +20,12 @@ func TestFuncThatContinuesAfterDeadlockWritesEachEntryOnce(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name   string
+		take   bool
 		report func(err error) error
 	}{
-		{name: "returns the errors", report: func(err error) error { return err }},
-		{name: "ignores the errors", report: func(error) error { return nil }},
+		{name: "takes and returns the errors", take: true, report: func(err error) error { return err }},
+		{name: "takes and ignores the errors", take: true, report: func(error) error { return nil }},
+		{name: "copies and ignores the errors", report: func(error) error { return nil }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
@@ -61,10 +63,12 @@ func TestFuncThatContinuesAfterDeadlockWritesEachEntryOnce(t *testing.T) {
 					return tt.report(errors.Join(errs...))
 				}
 				env.EditMappings(flush.Mapping{
-					Name: "likes", Keys: "likes", Source: flush.Lists, Each: &flush.Each{}, Take: true,
-					Values: flushtest.Columns("id int64 value"), Func: addLikes,
+					Name: "likes", Keys: "likes", Source: flush.Streams, Take: tt.take, Repeatable: !tt.take,
+					Values: flushtest.Columns("id int64 post"), Func: addLikes,
 				})
-				env.Do("RPUSH", "likes", 1, 2, 3)
+				for id := 1; id <= 3; id++ {
+					env.Do("XADD", "likes", "*", "post", id)
+				}
 
 				env.PassUntilFlushed(env.NewSession())
 
@@ -74,4 +78,28 @@ func TestFuncThatContinuesAfterDeadlockWritesEachEntryOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TRUNCATE commits the transaction, which must not count as a rollback:
+// https://dev.mysql.com/doc/refman/8.4/en/implicit-commit.html
+func TestFuncThatCommitsImplicitlyIsWritten(t *testing.T) {
+	t.Parallel()
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE scratch (id INT PRIMARY KEY)")
+		env.EditMappings(flush.Mapping{
+			Name: "scores", Keys: "scores", Source: flush.Streams, Repeatable: true, Values: flushtest.Columns("n int64"),
+			Func: func(ctx context.Context, tx *sql.Tx, _ []flush.Entry) error {
+				if _, err := tx.ExecContext(ctx, "TRUNCATE scratch"); err != nil {
+					return err
+				}
+				_, err := tx.ExecContext(ctx, "INSERT INTO scratch VALUES (1)")
+				return err
+			},
+		})
+		env.Do("XADD", "scores", "*", "n", 7)
+
+		env.PassUntilFlushed(env.NewSession())
+
+		env.AssertRows("SELECT id FROM scratch", "1")
+	})
 }
