@@ -99,6 +99,17 @@ groups:
           summary: Mapping {{ $labels.table }} in flush job {{ $labels.name }} drops nearly everything, because its rows are missing
           description: "Dropped values can't be recovered. See the counts: lockkeeper flush status {{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/troubleshooting.md#rows-missing
+      # If a mapping discards fields on purpose, silence this alert for its name and table labels.
+      # The second line covers a worker's first transactions, which may precede its first scrape.
+      - alert: LockkeeperFieldsDiscarded
+        expr: |
+          increase(lockkeeper_flush_discarded_fields_total[1h]) > 0
+          or (lockkeeper_flush_discarded_fields_total > 0 unless last_over_time(lockkeeper_flush_discarded_fields_total[1h] offset 1h))
+        labels: {severity: warning}
+        annotations:
+          summary: Mapping {{ $labels.table }} in flush job {{ $labels.name }} discards fields that no column reads
+          description: "If your application has renamed a field, its values are being lost. See the names: lockkeeper flush status {{ $labels.name }}"
+          runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#discarded-fields
       - alert: LockkeeperScanFailing
         expr: lockkeeper_flush_scan_failing == 1
         for: 1m

@@ -95,6 +95,20 @@ tests:
           - {labels: '{alertname="LockkeeperFlushStopped"}', value: 1}
           - {labels: '{alertname="LockkeeperNoStandby"}', value: 1}
           - {labels: '{alertname="LockkeeperLocksLost"}', value: 1}
+  - name: an application renames a field
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_flush_discarded_fields_total{name="audit",table="mapped"}', values: 0x200}
+      - {series: 'lockkeeper_flush_discarded_fields_total{name="audit",table="renamed"}', values: 0x90 200x110}
+      - {series: 'lockkeeper_flush_discarded_fields_total{name="audit",table="new"}', values: _x90 5x110}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="LockkeeperFieldsDiscarded"})', eval_time: 80m, exp_samples: []}
+      - expr: 'count by (table) (ALERTS{alertname="LockkeeperFieldsDiscarded",alertstate="firing"})'
+        eval_time: 95m
+        exp_samples:
+          - {labels: '{table="renamed"}', value: 1}
+          - {labels: '{table="new"}', value: 1}
+      - {expr: 'count(ALERTS{alertname="LockkeeperFieldsDiscarded"})', eval_time: 160m, exp_samples: []}
   - name: serve was never there
     interval: 1m
     input_series: []

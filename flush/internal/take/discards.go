@@ -15,7 +15,7 @@ import (
 
 const (
 	// Finding unmapped fields parses an entry a second time. So the sample is the first entries of each
-	// mapping in a batch, plus a random fraction of the rest.
+	// mapping in a transaction, plus a random one from each further group of sampledOneIn.
 	alwaysSampled = 32
 	sampledOneIn  = 32
 
@@ -31,27 +31,28 @@ type Discards struct {
 	names map[string][]string // by mapping, oldest first; elements are never modified, so Fields needn't copy them
 }
 
-// Sample inspects some changes of a committed batch, and logs the field names that are new.
-func (d *Discards) Sample(committed []batch.Change, log *slog.Logger) {
-	// ByRoute yields runs of consecutive changes, so the same mapping can come up several times.
-	seen := make(map[*route.Route]int)
-	for r, run := range batch.ByRoute(committed) {
-		if !r.Take {
-			continue
+// Sample inspects some changes of a committed transaction, and logs the field names that are new. It returns how many
+// fields each mapping has discarded, assuming that the entries in a group are like the one that was inspected.
+func (d *Discards) Sample(committed []batch.Change, log *slog.Logger) map[string]int {
+	stored := make(map[*route.Route][]*rows.Item)
+	for i := range committed {
+		if change := &committed[i]; change.Route.Take && isStored(change) {
+			stored[change.Route] = append(stored[change.Route], change.Item)
 		}
-		seenBefore := seen[r]
-		for i := range run {
-			if shouldSample(seenBefore+i) && isStored(&run[i]) {
-				d.recordUnmapped(r, run[i].Item, log)
-			}
-		}
-		seen[r] += len(run)
 	}
-}
 
-// shouldSample decides whether to inspect a change, given its index among its mapping's changes in the batch.
-func shouldSample(index int) bool {
-	return index < alwaysSampled || rand.IntN(sampledOneIn) == 0
+	counts := make(map[string]int, len(stored))
+	for r, entries := range stored {
+		first := min(len(entries), alwaysSampled)
+		for _, entry := range entries[:first] {
+			counts[r.Name] += d.recordUnmapped(r, entry, log)
+		}
+		for group := range slices.Chunk(entries[first:], sampledOneIn) {
+			entry := group[rand.IntN(len(group))]
+			counts[r.Name] += len(group) * d.recordUnmapped(r, entry, log)
+		}
+	}
+	return counts
 }
 
 // isStored reports whether a consumed entry reached its table. A parked or waiting entry still has all its
@@ -60,13 +61,15 @@ func isStored(change *batch.Change) bool {
 	return change.Taken != nil && (change.Outcome() == batch.Written || change.Outcome() == batch.Unchanged)
 }
 
-// recordUnmapped records the fields of an entry that no column receives, and warns about new ones.
-func (d *Discards) recordUnmapped(r *route.Route, entry *rows.Item, log *slog.Logger) {
+// recordUnmapped records the fields of an entry that no column receives, and warns about new ones. It returns
+// their number.
+func (d *Discards) recordUnmapped(r *route.Route, entry *rows.Item, log *slog.Logger) int {
 	unmapped := r.Mapper.ListUnmapped(entry)
 	if toLog := d.add(r.Name, unmapped); len(toLog) > 0 {
 		log.Warn("take discards unmapped fields; to keep a field, map it to a column",
 			"table", r.Name, "fields", toLog)
 	}
+	return len(unmapped)
 }
 
 // add records field names, and returns those to log. Once a mapping has maxDiscardedNames, a new name evicts

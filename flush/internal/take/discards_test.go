@@ -86,6 +86,33 @@ func TestDiscardedFieldsAreLoggedOnce(t *testing.T) {
 	}
 }
 
+func TestDiscardedFieldsAreCounted(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		entry   string
+		entries int
+		want    int
+	}{
+		"missing optional field": {entry: `{"n":1}`, entries: 3},
+		"parked entry":           {entry: `{"n":"x","total":5}`, entries: 1},
+		"two fields":             {entry: `{"n":1,"total":5,"price":{"gross":5}}`, entries: 3, want: 2 * 3},
+		"sampled entries":        {entry: `{"n":1,"total":5}`, entries: 150, want: 150},
+	} {
+		t.Run(name, func(t *testing.T) {
+			env := newOrdersEnv(t, orderQueue())
+			discarded := 0
+			env.Config.Trace.Transaction = func(tx flush.TransactionTrace) { discarded += tx.Discarded["orders"] }
+			for range tt.entries {
+				env.Do("RPUSH", "orders", tt.entry)
+			}
+
+			env.RunPass()
+
+			assert.Equal(t, discarded, tt.want)
+		})
+	}
+}
+
 func TestDiscardedNamesAreBounded(t *testing.T) {
 	t.Parallel()
 	env := newOrdersEnv(t, orderQueue())

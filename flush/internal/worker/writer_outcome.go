@@ -16,7 +16,6 @@ import (
 // recordOutcomes adds a batch's committed changes to its receipt, and records what they show about the mappings.
 func (w *writer) recordOutcomes(ctx context.Context, b *pendingBatch, rcpt *receipt) error {
 	w.recordFoundRows(ctx, b.Batch)
-	w.discards.Sample(b.Committed, w.job.Log) // logs the unmapped fields that take mappings discard
 	for i := range b.Committed {
 		if err := w.recordOutcome(ctx, b, &b.Committed[i], rcpt); err != nil {
 			return err

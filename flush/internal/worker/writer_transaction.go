@@ -23,8 +23,9 @@ type transaction struct {
 type txResult struct {
 	transaction
 	took         time.Duration
-	exclusiveFor time.Duration // how long it had the database to itself, if its commit kept readers out
-	syncedFor    time.Duration // how much of that its commit waited for readers and the disk
+	exclusiveFor time.Duration  // how long it had the database to itself, if its commit kept readers out
+	syncedFor    time.Duration  // how much of that its commit waited for readers and the disk
+	discarded    map[string]int // the unmapped fields of its consumed entries, by mapping
 	err          error
 }
 
@@ -66,6 +67,9 @@ func (w *writer) runTransaction(ctx context.Context, tx transaction) txResult {
 	w.tracker.RecordStep(checkpointUpdate)
 
 	result.took = time.Since(began)
+	if result.err == nil {
+		result.discarded = w.discards.Sample(tx.changes, w.job.Log)
+	}
 	w.traceTransaction(result)
 	w.traceCommit(result)
 	return result
@@ -91,7 +95,7 @@ func (w *writer) traceTransaction(tx txResult) {
 		stats.countChange(change)
 		byMapping[change.Route.Name] = stats
 	}
-	w.trace.Transaction(TransactionTrace{Took: tx.took, Err: tx.err, Tables: byMapping})
+	w.trace.Transaction(TransactionTrace{Took: tx.took, Err: tx.err, Tables: byMapping, Discarded: tx.discarded})
 }
 
 // traceCommit reports the outcome of a transaction to Trace.Committed.

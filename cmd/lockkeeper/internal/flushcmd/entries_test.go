@@ -54,8 +54,9 @@ func TestStatusNamesDiscardedFields(t *testing.T) {
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
 	env.Server.Do(t, "RPUSH", "log", `{"n":1,"total":5,"\u001b[2J":1}`)
 
-	startRegisteredWorker(env)
+	worker := startRegisteredWorker(env, clitest.WithMetrics...)
 	awaitStatus(env, "the fields are reported", func(s *jobStatus) bool { return len(s.DiscardNotes()) > 0 })
+	worker.WaitForMetrics(`lockkeeper_flush_discarded_fields_total{name="players",table="events"} 2`)
 
 	env.Flush("status").Assert(t, cli.ExitOK, `note    events: take discards unmapped fields: "total", "\x1b[2J";`, "")
 	env.Flush("status", "--check").Assert(t, cli.ExitOK, "", "")

@@ -39,6 +39,7 @@ type Process struct {
 	runs                     *prometheus.CounterVec
 	flushRows                *prometheus.CounterVec
 	flushTaken, flushDropped *prometheus.CounterVec
+	flushDiscarded           *prometheus.CounterVec
 	flushTransactionSeconds  *prometheus.HistogramVec
 }
 
@@ -179,9 +180,10 @@ func newProcess(locks *lockkeeper.Client) *Process {
 		flushRows:               prometheus.NewCounterVec(counter("flush_rows_total", "Total number of rows written by this process, by operation (upsert or delete)."), []string{"name", "table", "op"}),
 		flushTaken:              prometheus.NewCounterVec(counter("flush_taken_entries_total", "Total number of entries that this process consumed from Redis and wrote to the database."), []string{"name", "table"}),
 		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Total number of values dropped by this process because their row or its parent row was missing (no_row: drop)."), []string{"name", "table"}),
+		flushDiscarded:          prometheus.NewCounterVec(counter("flush_discarded_fields_total", "Total number of unmapped fields in the entries that this process consumed and wrote, estimated from a sample."), []string{"name", "table"}),
 		flushTransactionSeconds: prometheus.NewHistogramVec(seconds("flush_transaction", "Duration of database transactions."), []string{"name"}),
 	}
-	p.MustRegister(p.leaders.vec, p.reloadOK, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushTransactionSeconds)
+	p.MustRegister(p.leaders.vec, p.reloadOK, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushDiscarded, p.flushTransactionSeconds)
 	return p
 }
 
@@ -236,6 +238,7 @@ func (p *Process) Transactions(job string) func(flush.TransactionTrace) {
 			p.flushRows.WithLabelValues(job, table, "delete").Add(float64(stats.Deletes))
 			p.flushTaken.WithLabelValues(job, table).Add(float64(stats.Taken))
 			p.flushDropped.WithLabelValues(job, table).Add(float64(stats.Dropped))
+			p.flushDiscarded.WithLabelValues(job, table).Add(float64(t.Discarded[table]))
 		}
 	}
 }
