@@ -77,6 +77,7 @@ type Server struct {
 	HasLoadedNothing bool   // since its start, from a file or from another server; Redis before 7 does not tell
 	Stream           string // see Position
 	FormerStream     string // the replication ID of the primary whose place it has taken
+	RefusedResyncs   int64  // how often a replica couldn't continue from its own replication offset
 }
 
 // ServerSections are the sections of INFO that ParseServer needs.
@@ -87,11 +88,12 @@ func ParseServer(info string, now int64) Server {
 	fields := ParseInfo(info)
 	shorten := func(id string) string { return id[:min(len(id), StreamLength)] }
 	s := Server{
-		Eviction:     ParseEviction(info),
-		RunID:        fields["run_id"],
-		WasReplica:   parseInt(fields["total_net_repl_input_bytes"]) > 0,
-		Stream:       shorten(fields["master_replid"]),
-		FormerStream: shorten(fields["master_replid2"]),
+		Eviction:       ParseEviction(info),
+		RunID:          fields["run_id"],
+		WasReplica:     parseInt(fields["total_net_repl_input_bytes"]) > 0,
+		Stream:         shorten(fields["master_replid"]),
+		FormerStream:   shorten(fields["master_replid2"]),
+		RefusedResyncs: parseInt(fields["sync_partial_err"]),
 	}
 	// Enabling the append-only file after starting from a snapshot triggers a rewrite.
 	rewritten := cmp.Or(fields["aof_last_rewrite_time_sec"], "-1") != "-1"

@@ -43,6 +43,12 @@
 //	Redis fails over  A promoted replica is     control.position,     Report (4)        TestFailoverIsReported
 //	                  slightly behind           Checkpoint.Position
 //
+//	The same, during  A staging log lacks an    staging log           Report            TestFailoverThatLosesAStagedBatchIsReported
+//	a take            unconfirmed batch
+//
+//	The same, after   The old primary can't     none                  Report            TestFormerPrimaryWithUnseenEntriesIsReported
+//	the worker left   continue as a replica
+//
 //	Redis loses       It started from its AOF,  control.position,     Report (4)        TestPowerCutIsReported
 //	power             slightly behind           Checkpoint.Position
 //

@@ -21,7 +21,8 @@ type Guard struct {
 
 	ReportSoon func() // asks this process to publish its status report
 
-	probedSlot atomic.Uint32 // the slot whose canary key was probed last
+	probedSlot    atomic.Uint32                            // the slot whose canary key was probed last
+	failoverWatch atomic.Pointer[flushstate.FailoverWatch] // it outlasts an epoch, which a failover can end
 }
 
 // HaltOnLossOfKeys reads the control hash, and calls HaltOnLoss for the hash slots of Redis keys that the caller

@@ -6,6 +6,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // The tracker can rely on the checkpoint only once it is final, which means that no earlier transaction can change it.
@@ -40,7 +42,11 @@ const (
 func (t *Tracker) finalizeCheckpoint(
 	ctx context.Context, control ledger.Control, policy writePolicy,
 ) (dialect.Checkpoint, error) {
-	update, err := t.planCheckpoint(ctx, control)
+	server, err := t.inspectServer(ctx, control)
+	if err != nil {
+		return dialect.Checkpoint{}, err
+	}
+	update, err := t.planCheckpoint(ctx, control, server)
 	if err != nil {
 		return dialect.Checkpoint{}, err
 	}
@@ -57,6 +63,19 @@ func (t *Tracker) finalizeCheckpoint(
 	return final, t.recordInRedis(ctx, control, update)
 }
 
+// inspectServer reads the history of the job's Redis server, and reports a failover that has lost entries. Only a job
+// with take mappings needs that, so others get the zero value.
+func (t *Tracker) inspectServer(ctx context.Context, control ledger.Control) (flushstate.Server, error) {
+	if !t.guard.Job.Routes.Takes() {
+		return flushstate.Server{}, nil
+	}
+	server, err := t.guard.Job.Ledger.ReadServer(ctx, control, source.OwnSlot)
+	if err != nil {
+		return server, err
+	}
+	return server, t.guard.watchForFailover(ctx, control, server)
+}
+
 // A checkpointUpdate is a planned write of the checkpoint.
 type checkpointUpdate struct {
 	stored      dialect.Checkpoint
@@ -71,7 +90,9 @@ func (u checkpointUpdate) changesEvidence() bool {
 }
 
 // planCheckpoint reads the stored checkpoint, and prepares the one that would replace it.
-func (t *Tracker) planCheckpoint(ctx context.Context, control ledger.Control) (checkpointUpdate, error) {
+func (t *Tracker) planCheckpoint(
+	ctx context.Context, control ledger.Control, server flushstate.Server,
+) (checkpointUpdate, error) {
 	stored, err := t.store.ReadCheckpoint(ctx, t.guard.Job.Name)
 	if err != nil {
 		return checkpointUpdate{}, err
@@ -85,7 +106,7 @@ func (t *Tracker) planCheckpoint(ctx context.Context, control ledger.Control) (c
 		next.Proof = asked
 	}
 	if t.guard.Job.Routes.OnlyTake() {
-		next.Server, err = t.guard.evidenceToStore(ctx, control, stored.Server)
+		next.Server, err = t.guard.evidenceToStore(ctx, control, server, stored.Server)
 		if err != nil {
 			return checkpointUpdate{}, err
 		}

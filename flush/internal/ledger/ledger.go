@@ -42,6 +42,8 @@ type Ledger struct {
 	// hash, it is rebuilt from this snapshot.
 	lastControl atomic.Pointer[Control]
 
+	unconfirmed atomic.Pointer[[]unconfirmedBatch] // see ReportLostBatches
+
 	canariesSweptAt  atomic.Int64  // when the last search for evicted canary keys began, in Unix nanoseconds
 	canariesDenied   atomic.Bool   // the Redis user lacks permission to write canary keys
 	creatingCanaries chan struct{} // a mutex: holds a value while a goroutine creates the canary keys

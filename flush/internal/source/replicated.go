@@ -19,8 +19,14 @@ const replicatedTimeout = 3 * RequestTimeout
 
 // EvalReplicated is like EvalAll, but also waits until the writes reach every replica that could be promoted. To do so, it
 // may run touch with a call's first key and no arguments. touch must always perform a write that leaves the data unchanged.
+//
+// If only the wait has failed, it may return the replies along with the error.
 func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, calls []Call) ([]any, error) {
 	replicas := r.replicas.Load()
+	if len(calls) == 1 {
+		reply, err := r.evalAndWait(ctx, replicas, s, calls[0])
+		return []any{reply}, err
+	}
 	if len(calls) > 1 && r.canWaitForPipelines(ctx) {
 		return r.evalAllThenWait(ctx, replicas, s, touch, calls)
 	}
