@@ -21,6 +21,8 @@ type Result struct {
 	// The remaining fields help to diagnose a misconfigured mapping.
 	Ignored          int    // keys, entries or members that were left in Redis
 	WhyIgnored       string // the reason for one of them
+	Unreadable       int    // the ignored keys that match the pattern, but have a part that its column rejects
+	WhyUnreadable    string // the reason for one of them
 	NothingFits      bool   // the scan found data, but none of it matches the mapping
 	Unmatched        int    // keys that have the mapping's prefix, but match no mapping
 	UnmatchedExample string

@@ -196,6 +196,8 @@ func (s *takeScan) countTask(task *take.Task) {
 	s.ignoredTime += task.IgnoredTime
 	s.result.Ignored += task.Ignored
 	s.result.WhyIgnored = cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
+	s.result.Unreadable += task.Unreadable
+	s.result.WhyUnreadable = cmp.Or(s.result.WhyUnreadable, task.WhyUnreadable)
 }
 
 func (s *takeScan) withdrawTasks() {

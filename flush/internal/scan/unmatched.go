@@ -21,6 +21,10 @@ type unmatchedCount struct {
 	whyNoKeys string    // a hint for the user if the pattern matched no key
 	at        time.Time // when the keys were counted; zero before the first count
 	hasKeys   bool      // the last complete scan found keys for the mapping
+
+	// These come from the last complete scan too. A scan of only the Changed set repeats them.
+	unreadable    int
+	whyUnreadable string
 }
 
 // isCountDue reports whether the cached count of any of the mappings is too old.
@@ -78,6 +82,8 @@ func (rn *Runner) updateCount(ctx context.Context, a *assignment, scan *mappingS
 	r := scan.route
 	count := rn.lastCount(r)
 	count.hasKeys = scan.result.Keys > 0
+	count.unreadable = scan.result.Unreadable
+	count.whyUnreadable = scan.result.WhyUnreadable
 
 	if walkCounted := walk.unmatched != nil; walkCounted {
 		count.Unmatched = walk.unmatched.Of(r)

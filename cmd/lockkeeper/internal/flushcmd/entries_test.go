@@ -245,3 +245,30 @@ func TestStrictDrainListsWhatIsMissing(t *testing.T) {
 	env.Flush("drain", strict...).Assert(t, cli.ExitOK, "is drained", "")
 	assertQuery(env, postsQuery, "105 11,5 0")
 }
+
+func TestStrictCheckFailsWhileKeyNameIsUnreadable(t *testing.T) {
+	t.Parallel()
+	for name, detection := range map[string]string{"polling": "", "dirty set": "changed: dirty,"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := newEnvWithMappings(t, `  - {keys: "usage:{hour}", except: ["usage:total"], each: {name: "api_{id}"}, `+detection+`
+     take: true, table: calls, create: true,
+     key: {hour: timestamp, id: int64}, columns: {n: {type: int64, field: value, merge: add}}}`)
+			env.Server.Do(t, "HSET", "usage:2027010823", "api_1", "5", "total", "5")
+			env.Server.Do(t, "HSET", "usage:2027010824", "api_1", "5")
+			env.Server.Do(t, "HSET", "usage:total", "api_1", "10")
+			startRegisteredWorker(env)
+
+			const want = `ROWS MISSING: mapping calls never flushes 1 Redis key whose name it can't read, such as "usage:2027010824"`
+			env.Flush("drain", "--strict", "--timeout", "1m").Assert(t, cli.ExitFailed, "", want)
+			requested := readStatus(env).Scans()[0].At
+			awaitStatus(env, "a routine scan is over", func(s *jobStatus) bool { return s.Scans()[0].At.After(requested) })
+			env.Flush("status", "--check", "--strict").Assert(t, cli.ExitFailed, "list unrelated keys under except", "")
+			env.Flush("status", "--check").Assert(t, cli.ExitOK, "", "")
+
+			env.Server.Do(t, "RENAME", "usage:2027010824", "usage:2027010900")
+			env.Flush("drain", "--strict", "--timeout", "1m").Assert(t, cli.ExitOK, "is drained", "")
+			assertQuery(env, "SELECT sum(n) FROM calls", "10")
+		})
+	}
+}
