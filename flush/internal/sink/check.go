@@ -154,6 +154,18 @@ func (s *SQL) CheckWrites(ctx context.Context, r *route.Route) error {
 	return s.explain(ctx, s.Tables.ProbeWrite(ctx, s.DB, r.Table))
 }
 
+// ProbeStatements asks the database whether it accepts the statements of a mapping, without running them. If the error's
+// class is dialect.BadSchema, every write would fail.
+func (s *SQL) ProbeStatements(ctx context.Context, r *route.Route) error {
+	if r.IsCustom() {
+		return s.ProbeTarget(ctx, r)
+	}
+	if err := s.Tables.ProbeColumns(ctx, s.DB, r.Table); err != nil {
+		return err
+	}
+	return s.Tables.ProbeWrite(ctx, s.DB, r.Table)
+}
+
 // ProbeTarget checks a mapping's table or custom SQL against the database schema. A Go function can't be checked.
 func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 	switch {

@@ -272,3 +272,32 @@ func TestStrictCheckFailsWhileKeyNameIsUnreadable(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusShowsMissingColumnOfQuietMapping(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a paused mapping")
+	t.Parallel()
+	for name, mapping := range map[string]string{
+		"sql with take": `{name: audit, keys: audit, source: list, each: {value: json, oldest: left}, take: true,
+     values: {ip: text}, sql: "INSERT INTO audit (ip) VALUES (:ip)"}`,
+		"sql without take": `{name: audit, keys: "audit:{id}", values: {id: int64, ip: text}, repeatable: true,
+     sql: "UPDATE audit SET ip = :ip WHERE id = :id"}`,
+		"table": `{keys: "audit:{id}", table: audit, key: {id: int64}, columns: {ip: text}}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := clitest.NewFlushEnv(t, "").Migrate()
+			env.Exec("CREATE TABLE audit (id integer PRIMARY KEY, ip text)")
+			writeConfig(env, "mappings:\n  - "+mapping)
+			env.Migrate().Exec("ALTER TABLE audit DROP COLUMN ip")
+
+			startWorker(env)
+			awaitStatus(env, "the error is shown", func(s *jobStatus) bool { return s.State == "WAITING FOR DATABASE" })
+			check := env.Flush("status", "--check")
+			check.Assert(t, cli.ExitFailed, "mapping audit can't write: ", "")
+			assert.Contains(t, check.Stdout, "ip")
+
+			env.Exec("ALTER TABLE audit ADD COLUMN ip text")
+			awaitStatus(env, "the error has cleared", func(s *jobStatus) bool { return s.State == "OK" })
+		})
+	}
+}
