@@ -1,6 +1,7 @@
 package flush_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -117,4 +118,47 @@ func TestWorkerReportsRemovedChangeDetectionUntilFirstMark(t *testing.T) {
 	env.SetMarked("a:1", "views", "1002")
 	env.WaitForStatus("the mark ends the report", listsUnmarked())
 	assert.Equal(t, listWarnings(diagnoseJob(env)), "")
+}
+
+func TestSharedChangedSetIsJudgedForEachMapping(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name         string
+		members      string
+		isResynced   bool
+		wantWarnings string
+		wantOmitted  bool
+	}{
+		{name: "IDs", members: "#"},
+		{name: "both key names", members: "user:# user:#:bio"},
+		{name: "one key name", members: "user:#", wantWarnings: "changed_set:bios", wantOmitted: true},
+		{name: "idle mapping", members: "user:#", isResynced: true, wantOmitted: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+			engine := env.NewEngine(env.Conn, nil)
+			sendForEachID(env, "HSET user:# name Ann; SET user:#:bio b")
+			if tt.isResynced {
+				sendForEachID(env, "SADD "+env.Keys().Changed+" user:#:bio")
+				env.RunPass()
+			}
+			sendForEachID(env, "SADD user:dirty "+tt.members)
+			assert.Equal(t, listWarnings(diagnoseJob(env)), tt.wantWarnings, "while the set has members")
+
+			worker := env.StartWorker("a", env.Sink, nil)
+			env.WaitFor("the worker is active", worker.IsActive.Load)
+			env.WaitForStatus("the worker has reported", func(s flush.Status) bool { return len(s.Members) > 0 })
+			env.RequireNoError(engine.AwaitScans(t.Context()))
+			env.WaitForStatus("all marks are flushed", flushtest.IsFlushed)
+
+			assert.Equal(t, listWarnings(diagnoseJob(env)), tt.wantWarnings, "after the set was consumed")
+			assert.Equal(t, slices.Contains(env.ReadStatus().NeverMatched, "bios"), tt.wantOmitted)
+
+			env.Do("SADD", "user:dirty", "user:1:bio")
+			env.RequireNoError(engine.AwaitScans(t.Context()))
+
+			assert.Equal(t, listWarnings(diagnoseJob(env)), "", "after the mapping's first change")
+			assert.NotContains(t, fmt.Sprint(env.ReadStatus().NeverMatched), "bios")
+		})
+	}
 }

@@ -21,6 +21,11 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 	var copying []RecordedMapping
 	active, _ := s.activeWorker()
 	for _, m := range s.Recorded {
+		if isOmittedFromSet(active.Scans, control, m) {
+			names = append(names, m.Name)
+			continue
+		}
+
 		patterns := m.Keys + " " + m.Entries // as in route.Route.Patterns
 		if !hasEmptyScan(active.Scans, m.Name) || control.HasAnyMatched(patterns) {
 			continue
@@ -39,6 +44,13 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 func (e *Engine) hasWrittenRows(control ledger.Control, mapping string) bool {
 	return control.WasEverProved(mapping) || slices.ContainsFunc(e.job.Routes, func(r *route.Route) bool {
 		return r.Name == mapping && control.IsAnyProved(r.Hash)
+	})
+}
+
+// isOmittedFromSet reports whether a mapping's changed set has only ever listed the keys of other mappings.
+func isOmittedFromSet(scans []ScanResult, control ledger.Control, m RecordedMapping) bool {
+	return !m.Take && slices.ContainsFunc(scans, func(scan ScanResult) bool {
+		return scan.Table == m.Name && control.IsOmitted(scan.ChangedSet, m.Keys)
 	})
 }
 

@@ -1,5 +1,7 @@
 package flushstate
 
+import "fmt"
+
 const (
 	unmarkedProblem     = "Redis keys match this mapping, but the application has never marked one as dirty"
 	unmarkedConsequence = "their changes aren't flushed"
@@ -17,5 +19,15 @@ func UnmarkedFinding() Finding {
 		Problem:     unmarkedProblem,
 		Consequence: unmarkedConsequence,
 		Remedy:      unmarkedRemedy,
+	}
+}
+
+// OmittedFinding describes a mapping that has Redis keys, although its changed set lists only those of other mappings.
+func OmittedFinding(set string) Finding {
+	return Finding{
+		Code:        CodeChangedSet,
+		Problem:     fmt.Sprintf("the set %q has listed the keys of other mappings, but none of this one", set),
+		Consequence: "its changes aren't flushed",
+		Remedy:      "unless the mapping is just idle, add IDs to the set instead of key names, or add its key names too",
 	}
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // checkChangedSet reports a changed set that can't be the one in which the application lists its changes.
-func (d *Diagnosis) checkChangedSet(ctx context.Context, r *route.Route) error {
+func (d *Diagnosis) checkChangedSet(ctx context.Context, r *route.Route, plan *reconcile.TablePlan) error {
 	if !r.HasChangedSet() || r != r.Reader() {
 		return nil
 	}
@@ -20,6 +21,9 @@ func (d *Diagnosis) checkChangedSet(ctx context.Context, r *route.Route) error {
 	}
 
 	hasWorked := d.Control.HasAnyMatched(r.Patterns) && d.History.hasSameChangedSet(r)
+	pattern := r.Mapper.Keys.Text
+	wasListed := d.Control.WasListed(r.ChangedSet, pattern) || d.Job.Routes.Reads(r, page.Keys)
+	listsOthers := d.Control.IsOmitted(r.ChangedSet, pattern) || !hasWorked && len(page.Members) >= manyEntries
 	switch {
 	case keyType != "" && keyType != rows.Set:
 		d.add(r, flushstate.KindUnmarked, flushstate.Finding{
@@ -29,6 +33,8 @@ func (d *Diagnosis) checkChangedSet(ctx context.Context, r *route.Route) error {
 			Consequence: "no changes are flushed",
 			Remedy:      flushstate.ChangedTypeRemedy(keyType),
 		})
+	case d.Job.Routes.MayBeOmitted(r) && listsOthers && !wasListed && len(d.sampleOf(r)) > 0:
+		d.reportOmitted(r, plan)
 	case hasWorked: // the set is empty now, or holds leftovers
 	case keyType == "":
 		d.explainMissingSet(ctx, r)
@@ -43,6 +49,18 @@ func (d *Diagnosis) checkChangedSet(ctx context.Context, r *route.Route) error {
 		})
 	}
 	return nil
+}
+
+// reportOmitted reports a mapping whose shared set lists only the keys of others. That is also true of an idle mapping,
+// but its rows match Redis.
+func (d *Diagnosis) reportOmitted(r *route.Route, plan *reconcile.TablePlan) {
+	finding := flushstate.OmittedFinding(r.ChangedSet)
+	if plan.Insert+plan.Update > 0 {
+		finding.IsWarning = true
+		finding.Consequence = "its changes aren't flushed, and its rows differ from Redis"
+		finding.Remedy += "; to write the existing keys, run flush resync"
+	}
+	d.add(r, flushstate.KindUnmarked, finding)
 }
 
 // explainMissingSet reports a changed set that doesn't exist, and has never been seen. Redis has no empty sets, so that

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -37,8 +38,16 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 
 	// The key pattern is trusted once any scan has found a Redis key that confirms it.
 	s.hasMatch = control.HasAnyMatched(s.route.Patterns)
+	s.unlisted = s.routesSharingSet().Readers().Filter(func(r *route.Route) bool {
+		return r.DependsOnChangedSet() && !control.WasListed(r.ChangedSet, r.Mapper.Keys.Text)
+	})
 	if err := s.consumeMembers(ctx); err != nil {
 		return err
+	}
+	if s.result.Keys > 0 {
+		for _, r := range s.unlisted {
+			_ = s.Job.Ledger.RecordOmitted(ctx, control, r.ChangedSet, r.Mapper.Keys.Text) // only used for advice
+		}
 	}
 
 	// Between the removal of a member and the marking of its key, the key is staged in a Redis hash. Mark the keys that
@@ -107,8 +116,21 @@ func (s *mappingScan) consumePage(ctx context.Context, page job.ChangedSetPage) 
 		}
 	}
 
+	s.recordListed(ctx, page.Keys)
 	s.result.Keys += len(page.Keys)
 	return s.Job.Ledger.MarkFromChangedSet(ctx, s.route.ChangedSet, page.Members, page.Keys)
+}
+
+// recordListed records the mappings whose first key is among the listed ones. A shared set can work for one mapping and
+// not for another: the member user:7 marks only that key, whereas 7 also marks user:7:bio.
+func (s *mappingScan) recordListed(ctx context.Context, keys []string) {
+	s.unlisted = slices.DeleteFunc(s.unlisted, func(r *route.Route) bool {
+		if !s.Job.Routes.Reads(r, keys) {
+			return false
+		}
+		_ = s.Job.Ledger.RecordListed(ctx, r.ChangedSet, r.Mapper.Keys.Text) // if this fails, a later scan tries again
+		return true
+	})
 }
 
 // ignoreUnknown adds members that identify no key to the result, with the scan's first one as an example.

@@ -17,6 +17,8 @@ type mappingScan struct {
 	walked   time.Duration // the part of result.Took spent walking the keyspace
 	hasMatch bool          // an entry name has matched the mapping or, in scanChangedSet, a Redis key has
 
+	unlisted route.Routes // in scanChangedSet, the mappings of the set for which it has never listed a key
+
 	incomplete    bool // the walk may have missed keys
 	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
 
