@@ -26,6 +26,7 @@ func TestFlushRecipes(t *testing.T) {
 		"daily views and their total": (*recipeSite).checkDailyViews,
 		"latest message":              (*recipeSite).checkLatestMessage,
 		"best score":                  (*recipeSite).checkBestScore,
+		"entries that change shape":   (*recipeSite).checkRenamedFields,
 	} {
 		t.Run(name, func(t *testing.T) {
 			storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
@@ -113,6 +114,33 @@ func (s *recipeSite) checkBestScore() {
 	s.drain("scores")
 
 	assert.Equal(s.t, s.column("SELECT last_body FROM chats WHERE best = 900"), "best")
+}
+
+// checkRenamedFields renames an optional field, and then a required one in a rolling deploy.
+func (s *recipeSite) checkRenamedFields() {
+	const renamedIP = `{"actor": "bob", "address": "192.0.2.2"}`
+	s.exec("CREATE TABLE audit_log (actor TEXT, ip TEXT, entry TEXT)")
+	s.startJob("audit", sectionMapping(s.t, "Queue entries that change shape"))
+
+	s.redis.Do(s.t, "RPUSH", "audit", `{"actor": "ann", "ip": "192.0.2.1"}`, renamedIP)
+	s.drain("audit")
+
+	assert.Equal(s.t, s.column("SELECT entry FROM audit_log WHERE ip IS NULL"), renamedIP)
+
+	s.redis.Do(s.t, "RPUSH", "audit", `{"actor_id": "cy"}`, `{"actor": "di"}`, `{"actor_id": "ed"}`)
+	s.mustRun("lockkeeper flush drain -f audit.yaml")
+	out, code := s.run("lockkeeper flush status --check -f audit.yaml")
+
+	assert.Equal(s.t, code, 1, out)
+	assert.Equal(s.t, s.column("SELECT actor FROM audit_log ORDER BY 1"), "ann bob di")
+
+	s.stop()
+	s.redis.Do(s.t, "RPUSH", "audit", `{"actor_id": "flo"}`)
+	s.mustRun("sed -i 's/required: true/&, " + s.quoteGuide("field: actor_id") + "/' audit.yaml")
+	s.serve("lockkeeper flush run -f audit.yaml", workerReady, 1)
+	s.drain("audit")
+
+	assert.Equal(s.t, s.column("SELECT actor FROM audit_log ORDER BY 1"), "ann bob cy di ed flo")
 }
 
 // A recipeSite has the binary, an empty Redis and an empty database.
