@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
@@ -40,6 +41,7 @@ func TestPlannedFailoverRecipe(t *testing.T) {
 	servers.WaitForStable()
 	old := servers.Primary()
 	replica := servers.Servers[slices.IndexFunc(servers.Servers, func(s *redistest.Server) bool { return s != old })]
+	pingPeriod := fmt.Sprint(old.Do(t, "CONFIG", "GET", "repl-ping-replica-period"))
 	recipe := findBlock(t, failoverPage, plannedFailover)
 
 	s := newRecipeSite(t, storetest.NewDatabase(t, "SQLite"))
@@ -62,6 +64,7 @@ func TestPlannedFailoverRecipe(t *testing.T) {
 	require.Equal(t, servers.Primary().Addr(), old.Addr())
 	app.awaitWrites(t)
 
+	refusalsBefore := countRefusedResyncs(t, servers)
 	s.waitFor("the recipe succeeds", func() bool {
 		_, code := s.run(recipe) // on a busy host, a replica can be behind again
 		return code == 0
@@ -70,7 +73,12 @@ func TestPlannedFailoverRecipe(t *testing.T) {
 	app.awaitWrites(t)
 	app.stop()
 	s.drain("visits")
+	redistest.WaitFor(t, "the old primary has resynchronized", func() bool {
+		return strings.Contains(fmt.Sprint(old.Do(t, "INFO", "replication")), "master_link_status:up")
+	})
 
+	assert.Equal(t, countRefusedResyncs(t, servers), refusalsBefore, "a take job would report a possible loss")
+	assert.Equal(t, fmt.Sprint(old.Do(t, "CONFIG", "GET", "repl-ping-replica-period")), pingPeriod)
 	assert.NotEqual(t, servers.Primary().Addr(), old.Addr())
 	rows := strings.Fields(s.column("SELECT user_id FROM visits"))
 	for _, client := range app.clients {
@@ -78,6 +86,14 @@ func TestPlannedFailoverRecipe(t *testing.T) {
 		assert.Len(t, lost, 0, "acknowledged visits without a row")
 	}
 	assert.Equal(t, s.column("SELECT count(DISTINCT user_id) FROM visits"), strconv.Itoa(len(rows)))
+}
+
+func countRefusedResyncs(t *testing.T, servers *redistest.Sentinel) (count int64) {
+	t.Helper()
+	for _, server := range servers.Servers {
+		count += flushstate.ParseServer(fmt.Sprint(server.Do(t, "INFO", "stats")), 0).RefusedResyncs
+	}
+	return count
 }
 
 // A pushFunc appends an entry to the list "events". It never retries.
