@@ -6,7 +6,11 @@ import "time"
 // then, so it never sees them. But the new primary refuses to continue the old one's replication stream, and counts that:
 // https://redis.io/docs/latest/operate/oss_and_stack/management/replication/
 //
-// It also refuses a server that has fallen behind its backlog, so this is a likely loss rather than a proven one.
+// That proves no loss. A replication ping or a Sentinel's hello message also puts the old primary ahead, and a server
+// that has restarted or fallen behind the backlog is refused too.
+
+// PossibleLossClause starts the report of what a FailoverWatch has noticed.
+const PossibleLossClause = "Redis may have lost its last writes in a failover"
 
 // failoverWatchPeriod is how long after a failover a refused resynchronization is attributed to it.
 const failoverWatchPeriod = 2 * FailoverLoss
@@ -19,8 +23,8 @@ type FailoverWatch struct {
 	FailedOverAt time.Time
 }
 
-// Observe takes the current state of the primary, and reports whether it has probably lost writes since the last call.
-func (w FailoverWatch) Observe(s Server, now time.Time) (next FailoverWatch, hasLostWrites bool) {
+// Observe takes the current state of the primary, and reports whether it may have lost writes since the last call.
+func (w FailoverWatch) Observe(s Server, now time.Time) (next FailoverWatch, hasDiverged bool) {
 	next = FailoverWatch{last: s}
 	switch {
 	case s.Stream == w.last.Stream:

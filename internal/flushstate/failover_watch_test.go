@@ -29,16 +29,16 @@ func TestFailoverWatchBlamesOnlyARecentFailover(t *testing.T) {
 			now := time.Unix(1e9, 0)
 			var watch FailoverWatch
 			for _, s := range tt.servers {
-				var hasLostWrites bool
-				watch, hasLostWrites = watch.Observe(s, now)
-				assert.False(t, hasLostWrites)
+				var hasDiverged bool
+				watch, hasDiverged = watch.Observe(s, now)
+				assert.False(t, hasDiverged)
 			}
 			last := tt.servers[len(tt.servers)-1]
 			last.RefusedResyncs += tt.refusals
 
-			_, hasLostWrites := watch.Observe(last, now.Add(tt.after))
+			_, hasDiverged := watch.Observe(last, now.Add(tt.after))
 
-			assert.Equal(t, hasLostWrites, tt.want)
+			assert.Equal(t, hasDiverged, tt.want)
 		})
 	}
 }

@@ -9,21 +9,20 @@ import (
 )
 
 // divergedText is also a log message that alerts may match, so it must not change.
-const divergedText = "Redis has probably lost its last writes in a failover; " +
-	flushstate.JobContinuesClause + ledger.EntriesMayBeMissingClause
+const divergedText = flushstate.PossibleLossClause + "; " + flushstate.JobContinuesClause + ledger.EntriesMayBeMissingClause
 
-// watchForFailover reports a failover whose former primary has probably accepted entries that no worker consumed.
+// watchForFailover reports a failover whose former primary may have accepted entries that no worker consumed.
 func (g *Guard) watchForFailover(ctx context.Context, control ledger.Control, server flushstate.Server) error {
 	var watch flushstate.FailoverWatch
 	if last := g.failoverWatch.Load(); last != nil {
 		watch = *last
 	}
-	watch, hasLostWrites := watch.Observe(server, control.ReadAt())
+	watch, hasDiverged := watch.Observe(server, control.ReadAt())
 
 	isReported := slices.ContainsFunc(control.Losses(), func(loss ledger.Loss) bool {
 		return loss.Kind == ledger.LossOfWrites && !loss.At.Before(watch.FailedOverAt)
 	})
-	if hasLostWrites && !isReported {
+	if hasDiverged && !isReported {
 		if err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, divergedText); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
@@ -277,6 +278,20 @@ func TestLagBehindAScanRecommendsFollow(t *testing.T) {
 
 			assert.Equal(t, f.State, StateBehind)
 			assert.Contains(t, f.States[0].Do.Advice, tt.want)
+		})
+	}
+}
+
+func TestLossNoteClaimsNoMoreThanTheReport(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ report, want string }{
+		"certain":  {report: "Redis has lost its last writes", want: "detected a data loss "},
+		"possible": {report: flushstate.PossibleLossClause + "; the job goes on", want: "detected a possible data loss "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			job := &Flush{Losses: []flush.Loss{{Text: tt.report}}}
+
+			assert.Contains(t, job.LossNote(), tt.want)
 		})
 	}
 }
