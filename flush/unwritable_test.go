@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func TestWorkerReportsMissingColumnBeforeFirstChange(t *testing.T) {
@@ -33,4 +34,36 @@ func TestWorkerReportsMissingColumnBeforeFirstChange(t *testing.T) {
 		assert.Equal(t, status.Members[0].Unwritable["working"], "")
 		assert.Len(t, status.Pauses, 0)
 	}, queue, copying, working)
+}
+
+// PostgreSQL's EXPLAIN checks the privileges of the current role, so the probe rejects the second statement.
+func TestWriteOverrulesRejectedProbe(t *testing.T) {
+	testcost.Long(t, "the test that reports a missing column")
+	t.Parallel()
+	switching := flush.Mapping{
+		Name: "switching", Keys: "views:{id}", Repeatable: true,
+		Values: flushtest.Columns("id int64", "views int64"),
+		SQL: []string{
+			"SELECT set_config('role', 'none', true)",
+			"UPDATE post SET views = :views WHERE id = :id",
+		},
+	}
+
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.CreatePosts()
+		env.Exec("DO $$ BEGIN CREATE ROLE switcher; EXCEPTION WHEN duplicate_object THEN END $$",
+			"GRANT ALL ON lockkeeper_fence TO switcher")
+		env.DB.SetMaxOpenConns(1) // SET ROLE applies to one connection
+		env.Exec("SET ROLE switcher")
+		isReported := func(s flush.Status) bool {
+			return slices.ContainsFunc(s.Members, func(m flush.Member) bool { return len(m.Unwritable) > 0 })
+		}
+
+		env.StartWorker("a", env.Sink, nil)
+		env.WaitForStatus("the probe has failed", isReported)
+		env.SetMarked("views:1", "views", "5")
+
+		env.WaitForStatus("the report has ended", func(s flush.Status) bool { return len(s.Members) > 0 && !isReported(s) })
+		env.AssertPauses()
+	}, switching)
 }

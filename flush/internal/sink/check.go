@@ -155,7 +155,7 @@ func (s *SQL) CheckWrites(ctx context.Context, r *route.Route) error {
 }
 
 // ProbeStatements asks the database whether it accepts the statements of a mapping, without running them. If the error's
-// class is dialect.BadSchema, every write would fail.
+// class is dialect.BadSchema, writes will probably fail.
 func (s *SQL) ProbeStatements(ctx context.Context, r *route.Route) error {
 	if r.IsCustom() {
 		return s.ProbeTarget(ctx, r)
