@@ -244,6 +244,10 @@ func TestStrictDrainListsWhatIsMissing(t *testing.T) {
 
 	env.Flush("drain", strict...).Assert(t, cli.ExitOK, "is drained", "")
 	assertQuery(env, postsQuery, "105 11,5 0")
+
+	editConfig(env, "likes:{id}", "hearts:{id}")
+	env.Server.Do(t, "INCR", "hearts:1")
+	env.Flush("drain", strict...).Assert(t, cli.ExitFailed, "", "mappings differ from this config file")
 }
 
 func TestStrictCheckFailsWhileKeyNameIsUnreadable(t *testing.T) {
