@@ -47,7 +47,7 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	watcher.Go(func() { e.warnOfServers(watchCtx) })
 	watcher.Go(func() { e.warnOfRivalJobs(watchCtx) })
 	watcher.Go(func() { e.watchUnmarked(watchCtx) })
-	watcher.Go(func() { e.watchUnwritable(watchCtx, session) })
+	watcher.Go(func() { e.watchUnwritable(watchCtx) })
 	watcher.Go(func() { session.worker.WatchDrops(watchCtx, e.reporter.recordMissingRows) })
 	err = session.run(ctx, workCtx)
 	stopWatching()

@@ -7,7 +7,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func TestWorkerReportsMissingColumnBeforeFirstChange(t *testing.T) {
@@ -18,6 +17,11 @@ func TestWorkerReportsMissingColumnBeforeFirstChange(t *testing.T) {
 		SQL:    []string{"INSERT INTO article (id, shares) VALUES (:id, :shares)"},
 	}
 	copying := withEdit(copyToArticles("shares int64"), func(m *flush.Mapping) { m.Name = "copying" })
+	tableless := withEdit(queue, func(m *flush.Mapping) {
+		m.Name = "tableless"
+		m.Keys = "drafts"
+		m.SQL = []string{"INSERT INTO draft (id, shares) VALUES (:id, :shares)"}
+	})
 	working := withEdit(addToArticles("likes:{id}", "likes"), func(m *flush.Mapping) { m.Name = "working" })
 
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
@@ -25,20 +29,21 @@ func TestWorkerReportsMissingColumnBeforeFirstChange(t *testing.T) {
 
 		env.StartWorker("a", env.Sink, nil)
 		env.WaitForStatus("the mappings are reported", func(s flush.Status) bool {
-			return slices.ContainsFunc(s.Members, func(m flush.Member) bool { return len(m.Unwritable) >= 2 })
+			return slices.ContainsFunc(s.Members, func(m flush.Member) bool { return len(m.Unwritable) >= 3 })
 		})
 
 		status := env.ReadStatus()
 		assert.Contains(t, status.Members[0].Unwritable["queue"], "shares")
 		assert.Contains(t, status.Members[0].Unwritable["copying"], "shares")
+		assert.Contains(t, status.Members[0].Unwritable["tableless"], "draft")
 		assert.Equal(t, status.Members[0].Unwritable["working"], "")
 		assert.Len(t, status.Pauses, 0)
-	}, queue, copying, working)
+	}, queue, copying, tableless, working)
 }
 
-// PostgreSQL's EXPLAIN checks the privileges of the current role, so the probe rejects the second statement.
-func TestWriteOverrulesRejectedProbe(t *testing.T) {
-	testcost.Long(t, "the test that reports a missing column")
+// PostgreSQL's EXPLAIN checks the privileges of the current role, so the probe rejects a statement that would work:
+// https://www.postgresql.org/docs/current/sql-explain.html
+func TestMappingThatSwitchesRolesIsNotReported(t *testing.T) {
 	t.Parallel()
 	switching := flush.Mapping{
 		Name: "switching", Keys: "views:{id}", Repeatable: true,
@@ -48,6 +53,11 @@ func TestWriteOverrulesRejectedProbe(t *testing.T) {
 			"UPDATE post SET views = :views WHERE id = :id",
 		},
 	}
+	tableless := withEdit(switching, func(m *flush.Mapping) {
+		m.Name = "tableless"
+		m.Keys = "drafts:{id}"
+		m.SQL = []string{"UPDATE draft SET views = :views WHERE id = :id"}
+	})
 
 	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
 		env.CreatePosts()
@@ -55,15 +65,12 @@ func TestWriteOverrulesRejectedProbe(t *testing.T) {
 			"GRANT ALL ON lockkeeper_fence TO switcher")
 		env.DB.SetMaxOpenConns(1) // SET ROLE applies to one connection
 		env.Exec("SET ROLE switcher")
-		isReported := func(s flush.Status) bool {
-			return slices.ContainsFunc(s.Members, func(m flush.Member) bool { return len(m.Unwritable) > 0 })
-		}
 
 		env.StartWorker("a", env.Sink, nil)
-		env.WaitForStatus("the probe has failed", isReported)
-		env.SetMarked("views:1", "views", "5")
+		env.WaitForStatus("both mappings have been probed", func(s flush.Status) bool {
+			return slices.ContainsFunc(s.Members, func(m flush.Member) bool { return m.Unwritable["tableless"] != "" })
+		})
 
-		env.WaitForStatus("the report has ended", func(s flush.Status) bool { return len(s.Members) > 0 && !isReported(s) })
-		env.AssertPauses()
-	}, switching)
+		assert.Equal(t, env.ReadStatus().Members[0].Unwritable["switching"], "")
+	}, switching, tableless)
 }

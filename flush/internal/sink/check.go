@@ -154,16 +154,12 @@ func (s *SQL) CheckWrites(ctx context.Context, r *route.Route) error {
 	return s.explain(ctx, s.Tables.ProbeWrite(ctx, s.DB, r.Table))
 }
 
-// ProbeStatements asks the database whether it accepts the statements of a mapping, without running them. If the error's
-// class is dialect.BadSchema, writes will probably fail.
+// ProbeStatements looks for the tables and columns that a mapping's statements need, without running them.
 func (s *SQL) ProbeStatements(ctx context.Context, r *route.Route) error {
 	if r.IsCustom() {
 		return s.ProbeTarget(ctx, r)
 	}
-	if err := s.Tables.ProbeColumns(ctx, s.DB, r.Table); err != nil {
-		return err
-	}
-	return s.Tables.ProbeWrite(ctx, s.DB, r.Table)
+	return s.Tables.ProbeColumns(ctx, s.DB, r.Table)
 }
 
 // ProbeTarget checks a mapping's table or custom SQL against the database schema. A Go function can't be checked.

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -31,7 +30,6 @@ type writer struct {
 	twins    *twinIndexes     // change capture adds to them; see writer_shared_rows.go
 	drops    *dropWatch       // notices a mapping that drops nearly everything
 	discards *take.Discards
-	written  sync.Map // has a key for each *route.Route that has written a row
 
 	// Transactions.
 	sink            Sink

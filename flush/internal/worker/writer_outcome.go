@@ -38,7 +38,6 @@ func (w *writer) recordOutcome(ctx context.Context, b *pendingBatch, change *bat
 
 	switch change.Outcome() {
 	case batch.Written, batch.Unchanged:
-		w.written.LoadOrStore(change.Route, true)
 		w.parkLimiter.countWritten(change.Route.Name)
 		w.warnOfUnits(change) // a timestamp near 1970 suggests the wrong time unit
 		w.addFinishedChange(b, change, rcpt)
@@ -60,14 +59,6 @@ func (w *writer) recordOutcome(ctx context.Context, b *pendingBatch, change *bat
 		return w.parkKeyWithoutRow(ctx, b, change)
 	}
 	return nil
-}
-
-// HasWritten reports whether a mapping has written a row in this session. It may run concurrently with a pass.
-func (s *Session) HasWritten(r *route.Route) bool { return s.writer.hasWritten(r) }
-
-func (w *writer) hasWritten(r *route.Route) bool {
-	_, ok := w.written.Load(r)
-	return ok
 }
 
 // addFinishedChange adds a change that needs no further attempt to the receipt.
