@@ -29,6 +29,7 @@ CREATE TABLE post_views (post_id bigint, day date, views bigint NOT NULL, PRIMAR
 CREATE TABLE chats (id bigint PRIMARY KEY, last_body text, last_at timestamptz);
 CREATE TABLE daily_stats (day date PRIMARY KEY, views bigint, visitors bigint);
 CREATE TABLE visits (user_id bigint, created_at timestamptz);
+CREATE TABLE audit_log (actor text NOT NULL, ip text, entry jsonb);
 CREATE TABLE scores (player text PRIMARY KEY, points bigint);
 CREATE TABLE search_log (word text, n bigint);
 CREATE TABLE totals (searches bigint);
@@ -55,12 +56,14 @@ var recipeWrites = map[string]string{
 	"pv:{day}":        "INCR pv:2026-01-02",
 	"uv:{day}":        "PFADD uv:2026-01-02 user#",
 	"events":          `RPUSH events {"user":{"id":#}}`,
+	"audit":           `RPUSH audit {"actor":"user#","ip":"192.0.2.1"}`,
 	"leaderboard":     "ZINCRBY leaderboard 5 player#",
 	"searches":        "ZINCRBY searches 1 word#",
 	"player:{id}":     "HSET player:# name Ann points 12",
 	":1:views:{id}":   "INCR :1:views:#",
 	"blog:views:{id}": "INCR blog:views:#",
 
+	"usage:{tenant}:{hour}":                     "HINCRBY usage:#:2026010215 calls 1",
 	"article-views:{id}":                        "INCR article-views:#",
 	"laravel_database_laravel_cache:views:{id}": "INCR laravel_database_laravel_cache:views:#",
 }
