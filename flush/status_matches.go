@@ -21,8 +21,12 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 	var copying []RecordedMapping
 	active, _ := s.activeWorker()
 	for _, m := range s.Recorded {
-		if isOmittedFromSet(active.Scans, control, m) {
+		set := changedSetOf(active.Scans, m.Name)
+		if !m.Take && control.IsOmitted(set, m.Keys) {
 			names = append(names, m.Name)
+			continue
+		}
+		if control.WasListed(set, m.Keys) { // its own scans can be empty, because any mapping of the set may consume it
 			continue
 		}
 
@@ -47,11 +51,14 @@ func (e *Engine) hasWrittenRows(control ledger.Control, mapping string) bool {
 	})
 }
 
-// isOmittedFromSet reports whether a mapping's changed set has only ever listed the keys of other mappings.
-func isOmittedFromSet(scans []ScanResult, control ledger.Control, m RecordedMapping) bool {
-	return !m.Take && slices.ContainsFunc(scans, func(scan ScanResult) bool {
-		return scan.Table == m.Name && control.IsOmitted(scan.ChangedSet, m.Keys)
-	})
+// changedSetOf returns the name of a mapping's changed set, or "" if it has none or hasn't been scanned.
+func changedSetOf(scans []ScanResult, mapping string) string {
+	for _, scan := range scans {
+		if scan.Table == mapping {
+			return scan.ChangedSet
+		}
+	}
+	return ""
 }
 
 func hasEmptyScan(scans []ScanResult, mapping string) bool {
