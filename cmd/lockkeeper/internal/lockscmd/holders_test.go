@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
@@ -110,7 +111,8 @@ func TestTicketIsShownAndCanBeBroken(t *testing.T) {
 
 func TestUnlistedHolderIsCountedAndCanBeBroken(t *testing.T) {
 	t.Parallel()
-	f := newLockFixture(t)
+	// Holders are listed by expiry. With few connections, the client doesn't subscribe, so no early renewal reorders them.
+	f := newLockFixture(t, redistest.Args("--maxclients", "100"))
 	leases := f.acquireShared("x", readers, slices.Repeat([]string{"r"}, monitor.MaxHolds+1)...)
 
 	f.run("ls").Assert(t, cli.ExitOK, "and at least 990 more; see lockkeeper show", "")
