@@ -58,7 +58,7 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 		if err != nil {
 			return "", "", err
 		}
-		db = &draft.Database{Tables: tables, Pool: o.DB}
+		db = &draft.Database{Tables: tables, Pool: o.DB, IsSQLite: o.Dialect == sqlfence.SQLite}
 	}
 
 	if o.Keys == "" {

@@ -36,7 +36,7 @@ func (m *mapping) printKey(f *form) {
 	f.indent = columnIndent
 	for _, p := range m.key.pieces {
 		if p.isBound() {
-			m.printPiece(f, p, *p.column)
+			m.printPiece(f, p, []tableColumn{*p.column})
 		} else {
 			m.askForColumn(f, p, m.freeColumns(func(c tableColumn) bool { return m.suits(p, c) }))
 		}
@@ -51,7 +51,7 @@ func (m *mapping) printColumns(f *form) {
 	lines := &form{width: f.width, indent: columnIndent, questions: f.questions}
 	for _, p := range m.bound() {
 		if !slices.Contains(m.key.pieces, p) {
-			m.printPiece(lines, p, *p.column)
+			m.printPiece(lines, p, []tableColumn{*p.column})
 		}
 	}
 	for _, p := range m.unbound() {
@@ -119,7 +119,7 @@ func (m *mapping) columnsFor(p *piece) []tableColumn {
 
 // maySelectRow reports whether an unbound piece could be the primary key, if a queue turns out to update rows.
 func (m *mapping) maySelectRow(p *piece) bool {
-	mayBeID := (p.role == namedField && p.kind != value.Bool) || (p.isPart() && m.hasRows)
+	mayBeID := (p.role == namedField && p.kind != value.Bool) || (p.isPart() && m.table.hasRows)
 	return mayBeID && m.write() == insert && slices.ContainsFunc(m.freeColumns(m.table.isPrimaryKey), p.fits)
 }
 
@@ -135,11 +135,13 @@ func (m *mapping) homeless() []*piece {
 	})
 }
 
-// printPiece prints the line that writes a piece to a column. For an unbound piece, it leaves the column's name blank.
-func (m *mapping) printPiece(f *form, p *piece, c tableColumn, questions ...question) {
+// printPiece prints the line that writes a piece to one of the columns, with the type of the first. For an unbound
+// piece, it leaves the column's name blank.
+func (m *mapping) printPiece(f *form, p *piece, columns []tableColumn, questions ...question) {
+	c := columns[0]
 	t := p.typeFor(c)
 	settings := "type: " + scalar(t.String())
-	if types := p.typesFor(c); len(types) > 1 {
+	if types := m.typeChoices(p, c); len(types) > 1 {
 		settings = "type: " + blank
 		text := "How does the text column store " + p.describe() + "? For another format, see " + sqlGuide
 		questions = append(questions, question{text: text, choices: types})
@@ -158,15 +160,28 @@ func (m *mapping) printPiece(f *form, p *piece, c tableColumn, questions ...ques
 		if c.IsRequired && m.write() == insert && !slices.ContainsFunc(m.unbound(), m.maySelectRow) {
 			settings += ", required: true" // lets a dry run see the entries that lack it
 		}
-		merge := m.merge(p, c)
+		// The line must be complete for whichever column the user chooses.
+		strictest := lists.SortByRank(columns, func(c tableColumn) []int {
+			return lists.Rank(m.merge(p, c) == blank, m.merge(p, c) != "")
+		})[0]
+		merge := m.merge(p, strictest)
 		if merge != "" {
 			settings += ", merge: " + merge
 		}
 		if merge == blank {
-			questions = append(questions, m.mergeQuestion(t.Kind))
+			questions = append(questions, m.mergeQuestion(p.typeFor(strictest).Kind))
 		}
 	}
 	f.ask(scalar(c.Name)+": {"+settings+"}", questions...)
+}
+
+// typeChoices is piece.typesFor with the format of a converted time, if that is known.
+func (m *mapping) typeChoices(p *piece, c tableColumn) []choice {
+	types := p.typesFor(c)
+	if m.isSQLite && len(types) > 1 && p.unitOfTime() != value.RFC3339 {
+		types[0].when += " such as 2026-01-02T15:04:05.000000Z"
+	}
+	return types
 }
 
 // neverDecrease lists the counters for which merge: max loses nothing.
@@ -175,6 +190,7 @@ var neverDecrease = []string{"views", "hits", "visits", "clicks", "downloads"}
 // merge returns the "merge" setting of a column outside the key, which may be blank or "".
 func (m *mapping) merge(p *piece, c tableColumn) string {
 	isNumber := p.typeFor(c).Kind.IsNumber()
+	isForeignKey := slices.Contains(m.conventions.ForeignKeys, c.Name)
 	switch {
 	case m.write() == insert || m.As.copies():
 		return ""
@@ -182,8 +198,10 @@ func (m *mapping) merge(p *piece, c tableColumn) string {
 		return "add"
 	case m.As == Totals && isNumber && p.role == wholeValue && slices.Contains(neverDecrease, m.Column) && !m.isCount:
 		return "max"
-	case m.As == Queue && !isNumber:
+	case (m.As == Queue || isForeignKey) && !value.MayBeTotal(c.Name, p.typeFor(c)):
 		return ""
+	case isForeignKey:
+		return "replace" // flush check doesn't read the catalog, so it recognizes a foreign key only by its name
 	}
 	return blank
 }
@@ -215,21 +233,20 @@ func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
 	})
 
 	q := question{text: "Which column gets " + p.describe() + "? If none does, delete the line."}
-	var first tableColumn
-	if len(columns) > 0 {
-		first = columns[0]
-	} else {
+	if len(columns) == 0 {
 		q.text += " To split a name, use --each. To convert or look up an ID, see " + sqlGuide
+		m.printPiece(f, p, []tableColumn{{}}, q)
+		return
 	}
 	for _, c := range columns {
 		notes := m.describeChoice(p, c)
-		if types := p.typesFor(c); !slices.Equal(types, p.typesFor(first)) {
+		if types := p.typesFor(c); !slices.Equal(types, p.typesFor(columns[0])) {
 			answers := lists.Map(types, func(t choice) string { return t.answer })
 			notes = slices.Insert(notes, 0, "with type: "+strings.Join(answers, " or "))
 		}
 		q.choices = append(q.choices, choice{scalar(c.Name), strings.Join(notes, "; ")})
 	}
-	m.printPiece(f, p, first, q)
+	m.printPiece(f, p, columns, q)
 }
 
 // describeChoice says what else changes if a piece goes to a column.
@@ -245,7 +262,7 @@ func (m *mapping) describeChoice(p *piece, c tableColumn) (notes []string) {
 	case slices.Contains(m.key.pieces, p) && m.key.width() == 1 && !m.table.isUnique(c):
 		notes = append(notes, "not unique: key must also have whatever else identifies a row")
 	case m.write() == insert && m.table.isPrimaryKey(c):
-		notes = append(notes, "to update that row: move the line to key, and set write: update")
+		notes = append(notes, "to update that row: move the line to key, and set write: update and each number's merge")
 	}
 	return notes
 }
@@ -283,7 +300,7 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 		if merge := m.merge(p, c); updatesRows && merge != "" {
 			answer += ", merge: " + merge
 		}
-		for _, typ := range p.typesFor(c) {
+		for _, typ := range m.typeChoices(p, c) {
 			notes := slices.Insert(m.describeChoice(p, c), 0, strings.TrimSpace(p.describe()+" "+typ.when))
 			offer("type: "+typ.answer+", "+answer, strings.Join(notes, "; "))
 		}

@@ -179,7 +179,7 @@ func (p *piece) typesFor(c tableColumn) []choice {
 	case p.mostly(compactDay.MatchString):
 		return []choice{{typeAs(value.Date), "converted to a date such as 2026-01-02"}, unchanged}
 	case p.unitOfTime() != value.RFC3339:
-		return []choice{{typeAs(value.Timestamp), "converted to a date and time, in SQLite as 2026-01-02T15:04:05.000000Z"}, unchanged}
+		return []choice{{typeAs(value.Timestamp), "converted to a date and time"}, unchanged}
 	}
 	return []choice{{answer: scalar(p.typeFor(c).String())}}
 }

@@ -179,8 +179,7 @@ func (m *mapping) printTable(f *form) {
 		f.set("create: true", "")
 	}
 
-	isConfirmedByFlag := m.Column != "" && !m.expires()
-	if m.As == Copy && m.isInUse && m.hasValues() && !isConfirmedByFlag {
+	if m.As == Copy && m.isInUse && m.hasValues() {
 		f.confirm("Does this data change only in Redis? If the Redis keys are a cache of the table, don't flush them: " +
 			"stale values would OVERWRITE edits made in SQL.")
 	}
@@ -210,7 +209,7 @@ func (m *mapping) belongsToExistingRow() bool {
 	lacksText := slices.ContainsFunc(m.table.columns, func(c tableColumn) bool {
 		return c.IsRequired && c.Type.Kind == value.Text && m.isFree(c) && len(m.piecesFor(c)) == 0
 	})
-	updatesByID := m.Column != "" && m.hasRows && strings.EqualFold(m.table.primary[0], "id")
+	updatesByID := m.Column != "" && m.table.hasRows && strings.EqualFold(m.table.primary[0], "id")
 	return lacksText || updatesByID
 }
 
@@ -251,7 +250,7 @@ func (m *mapping) printMissing(f *form) {
 		})
 	case !m.canDeleteEntries():
 		f.set("missing: keep", "a row stays when its data is removed from Redis")
-	case m.As == Copy && !m.hasRows && m.keyPattern.IsFixed() && !m.expires():
+	case m.As == Copy && !m.table.hasRows && m.keyPattern.IsFixed() && !m.expires():
 		f.set("missing: delete", "a row is DELETED when its entry is removed from Redis")
 	default:
 		f.ask("missing: "+blank, question{
@@ -276,6 +275,7 @@ func (m *mapping) printWarnings(f *form) {
 	if m.strayKey != "" {
 		f.warn("keys such as %s are skipped, because a placeholder doesn't match a colon.", quote(m.strayKey))
 	}
+	m.warnOfCutID(f)
 	if len(m.skippedNames) > 0 {
 		f.warn("entries such as %s are skipped. For those, run init again with another --each.", quote(m.skippedNames[0]))
 	}

@@ -20,6 +20,10 @@ type table struct {
 	indexes [][]string    // the columns of each unique index, beginning with the primary key
 
 	isVersioned bool // it has dialect.VersionColumn, so it was made for a flush job
+
+	isSampled bool     // Database.sampleRows has set the fields below
+	hasRows   bool     // it isn't known to be empty
+	idForms   []string // the forms of its first text IDs, such as BR-* for BR-101
 }
 
 func newTable(name string, outline *dialect.Outline) *table {

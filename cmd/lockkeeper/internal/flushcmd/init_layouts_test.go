@@ -244,7 +244,7 @@ var layouts = []layout{
 		tables: "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); " +
 			"INSERT INTO scores VALUES (1, 4), (2, 7), (4, 1)",
 		keys: "ZADD board 5 1 7 2 9 3", args: "board --table scores --column points --as copy",
-		answers: []string{"upsert", "delete"},
+		answers: []string{deleteLine, "upsert", "delete"},
 		query:   "SELECT * FROM scores ORDER BY 1", wantRows: "1 5, 2 7, 3 9"},
 	{name: "sets of likes", tables: likes + "; INSERT INTO likes (post_id, user_id, created_at) " +
 		"VALUES (42, 1, '2026-01-01 00:00:00'), (42, 9, '2026-01-01 00:00:00'), (42, 3, '2026-01-01 00:00:00')",
@@ -348,6 +348,31 @@ var layouts = []layout{
 		tables: "CREATE TABLE tasks (id SERIAL, state varchar(9), progress integer); INSERT INTO tasks VALUES (1, 'new', 0)",
 		keys:   `RPUSH updates {"id":1,"state":"busy"} {"id":1,"progress":5}`, args: "updates --table tasks --as queue",
 		answers: []string{"left", "update", "replace"}, query: "SELECT * FROM tasks", wantRows: "1 busy 5"},
+	{name: "a queue with foreign keys",
+		tables: "CREATE TABLE users (id SERIAL); INSERT INTO users VALUES (7), (8); " +
+			"CREATE TABLE tasks (id SERIAL, team_id integer, owner integer, FOREIGN KEY (owner) REFERENCES users (id)); " +
+			"INSERT INTO tasks VALUES (1, 2, 7)",
+		keys: `RPUSH updates {"id":1,"team_id":3,"owner":8}`, args: "updates --table tasks --as queue",
+		answers: []string{"left", "update"}, query: "SELECT * FROM tasks", wantRows: "1 3 8"},
+	{name: "counters next to a foreign key of another name",
+		tables: "CREATE TABLE users (id SERIAL); INSERT INTO users VALUES (7), (8); " +
+			"CREATE TABLE posts (id SERIAL, views integer, reader integer, FOREIGN KEY (reader) REFERENCES users (id)); " +
+			"INSERT INTO posts VALUES (1, 10, 7)",
+		keys: "HSET post:1 views 2 user 8", args: "post:{id} --table posts --as increments",
+		answers: []string{"update", "add", "reader"}, query: "SELECT * FROM posts", wantRows: "1 12 8"},
+	{name: "a queue with a number that could be a time",
+		tables: "CREATE TABLE files (id SERIAL, seen_at timestamp NULL, bytes bigint); INSERT INTO files VALUES (1, NULL, 5)",
+		keys:   `RPUSH updates {"id":1,"size":1767225600}`, args: "updates --table files --as queue",
+		answers: []string{"left", "update", "seen_at", "replace"},
+		query:   "SELECT id FROM files WHERE seen_at = '2026-01-01 00:00:00'", wantRows: "1"},
+	{name: "a hash of prefixed IDs",
+		tables: "CREATE TABLE visits (branch varchar(9) PRIMARY KEY, n integer); INSERT INTO visits VALUES ('BR_101', 1000)",
+		keys:   "HSET visits BR_101 3 BR_102 1", args: "visits --table visits --column n --as increments",
+		answers: []string{"upsert"}, query: "SELECT * FROM visits ORDER BY 1", wantRows: "BR_101 1003, BR_102 1"},
+	{name: "a cached column",
+		tables: "CREATE TABLE users (id SERIAL, tier varchar(9)); INSERT INTO users VALUES (1, 'free')",
+		keys:   "SET tier:1 paid", args: "tier:{id} --table users --column tier --as copy",
+		answers: []string{deleteLine}, query: "SELECT * FROM users", wantRows: "1 paid"},
 	{name: "a queue with optional fields",
 		tables: "CREATE TABLE events (id SERIAL, kind varchar(9) NOT NULL, severity varchar(9) NOT NULL DEFAULT 'info')",
 		keys:   `RPUSH events {"kind":"a","severity":"warn"} {"kind":"b"}`, args: "events --table events --as queue",

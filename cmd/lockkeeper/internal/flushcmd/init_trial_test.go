@@ -76,3 +76,18 @@ func TestInitRejectsAFileThatParksMostEntries(t *testing.T) {
 	result.Assert(t, cli.ExitUsage, "# NOT READY", "would park 2 of 3 entries")
 	fixture.runWithConfig("check", result.Stdout).Assert(t, cli.ExitUsage, "", "FILL_IN")
 }
+
+func TestInitShowsTheTimeFormatOnlyForSQLite(t *testing.T) {
+	t.Parallel()
+	forEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		fixture := application{
+			tables: "CREATE TABLE users (id SERIAL, expires varchar(40))",
+			keys:   "HSET user:1 expires 1767225600",
+		}.install(t, database)
+
+		file := fixture.runInit("--keys", "user:{id}", "--table", "users", "--as", "copy").Stdout
+
+		assert.Contains(t, file, "converted to a date and time")
+		assert.Equal(t, strings.Contains(file, "2026-01-02T15:04:05.000000Z"), database.Kind == sqlfence.SQLite, file)
+	})
+}
