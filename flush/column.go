@@ -86,8 +86,8 @@ type Column struct {
 
 	// Merge combines the new value with the stored one. By default, the stored value is overwritten.
 	//
-	// With Mapping.Take, a column that reads a plain number needs either Merge or Overwrite, unless it is named like a
-	// foreign key, such as user_id or userId.
+	// With Mapping.Take, a column that reads a number into a keyed row needs either Merge or Overwrite, unless it is
+	// named like a foreign key, such as user_id or userId.
 	Merge Merge `json:",omitempty"`
 
 	// Absent is the policy for a missing field. It defaults to Mapping.Absent.
@@ -103,6 +103,8 @@ type Column struct {
 	// StoredIn is the time zone of the local times in a Timestamp column, including those written by Now. It
 	// defaults to UTC. A zone-aware column, such as timestamptz, gets the correct instant regardless. A WriteFunc
 	// receives times in this zone.
+	//
+	// It is required if the column's SQL type has no time zone and the database isn't in UTC.
 	StoredIn string `json:",omitempty"`
 
 	// KeepSerialized lets a Text column store PHP serialized scalars and Ruby Marshal data unchanged. By default,
@@ -171,7 +173,7 @@ func (c *Column) tableColumn() dialect.Column {
 
 	// A time that the application writes as text may omit its zone. A Unix time needs none.
 	mayLackZone := t.Unit == value.RFC3339 && !c.isGenerated()
-	column := dialect.Column{
+	return dialect.Column{
 		Name:            c.Name,
 		Type:            t,
 		NotNull:         c.Required,
@@ -181,12 +183,6 @@ func (c *Column) tableColumn() dialect.Column {
 		NamesStoredZone: c.StoredIn != "",
 		AssumesUTC:      c.Zone == "" && mayLackZone,
 	}
-	if c.isGeneratedTime() && c.Zone != "UTC" {
-		// Zone has no effect on a timestamp from the worker's clock, so a warning suggests stored_in instead.
-		// "UTC" needs no warning, because times are stored in UTC by default.
-		column.IneffectiveZone = c.Zone
-	}
-	return column
 }
 
 // tableType returns the type of a validated column, as the database sees it.

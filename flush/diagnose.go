@@ -86,7 +86,7 @@ func (e *Engine) describeConfig() diagnose.Config {
 		MayFixPause: func(r *route.Route) bool {
 			m := mappingOf(r)
 			avoidsDeletes := m.Missing != "" && m.Missing != Delete
-			return mayFixMatching(r) || m.NoRow == NoRowDrop || m.Limit > 0 || avoidsDeletes
+			return mayFixMatching(r) || r.DropsWithoutRow || r.DropsMissingParents || m.Limit > 0 || avoidsDeletes
 		},
 	}
 }

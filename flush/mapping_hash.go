@@ -1,11 +1,13 @@
 package flush
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
@@ -39,64 +41,136 @@ func (m Mapping) verbatimHashes() routeHashes {
 	}
 }
 
-// withoutDefaults returns a copy of the mapping that doesn't state the defaults of Each.Oldest and Absent. The default
-// merge rule, Column.Overwrite, is never encoded.
-func (m Mapping) withoutDefaults() Mapping {
-	m = m.withoutMappingDefaults()
-	if m.Take || m.Write != Update || m.Absent != "" {
-		return m
-	}
+// A statedDefault is a required setting that states what earlier releases assumed without it.
+type statedDefault struct {
+	setting string
+	mapping int // its index in the job
+	remove  func(*Mapping)
+}
 
-	m.Columns = slices.Clone(m.Columns)
-	for i, c := range m.Columns {
-		if c.Absent == AbsentNull {
-			m.Columns[i].Absent = ""
+// findStatedDefaults omits the default merge rule, because Column.Overwrite is never encoded.
+func findStatedDefaults(mappings []Mapping) (found []statedDefault) {
+	for index, m := range mappings {
+		addIf := func(isStated bool, setting string, remove func(*Mapping)) {
+			if isStated {
+				found = append(found, statedDefault{setting: setting, mapping: index, remove: remove})
+			}
+		}
+		addIf(m.Write == Upsert, "write", func(m *Mapping) { m.Write = "" })
+		addIf(m.Missing == Keep && !m.Count, "missing", func(m *Mapping) { m.Missing = "" })
+		addIf(m.NoRow == NoRowDrop && m.isCustom(), "no_row", func(m *Mapping) { m.NoRow = "" })
+		addIf(m.Absent == AbsentNull && !m.Take, "absent", func(m *Mapping) { m.Absent = "" })
+		addIf(m.each().Oldest == Left, "oldest", func(m *Mapping) { m.Each.Oldest = "" })
+
+		for i, c := range m.listedColumns() {
+			repeatsAbsent := c.Absent == AbsentNull && !m.Take && m.Absent != AbsentKeep
+			addIf(repeatsAbsent, "absent of a column", func(m *Mapping) { m.listedColumns()[i].Absent = "" })
+			addIf(c.StoredIn == "UTC", "stored_in", func(m *Mapping) { m.listedColumns()[i].StoredIn = "" })
 		}
 	}
-	return m
+	return found
 }
 
-// withoutMappingDefaults is like withoutDefaults, but leaves the columns alone.
-func (m Mapping) withoutMappingDefaults() Mapping {
-	if each := m.each(); each.Oldest == Left {
-		each.Oldest = ""
-		m.Each = &each
+// listedColumns returns pointers to the elements of Key, Columns and Values.
+func (m *Mapping) listedColumns() (columns []*Column) {
+	for _, list := range [][]Column{m.Key, m.Columns, m.Values} {
+		for i := range list {
+			columns = append(columns, &list[i])
+		}
 	}
-
-	// In other mappings, AbsentNull can make a difference; see absent and isPlain.
-	if !m.Take && m.Write == Update && m.Absent == AbsentNull {
-		m.Absent = ""
-	}
-	return m
+	return columns
 }
 
-// hashAliases maps the hashes that an equivalent config may have left in Redis to those of mappings. That config may
-// have had no Each before it stated Oldest, or have run on a release that hashed stated defaults. A worker's report
-// also has the verbatim hash, in 0.17 and in this version.
+// removeDefaults returns a copy of the mappings without some of their stated defaults.
+func removeDefaults(mappings []Mapping, defaults []statedDefault) []Mapping {
+	edited := lists.Map(mappings, func(m Mapping) Mapping {
+		m.Key = slices.Clone(m.Key)
+		m.Columns = slices.Clone(m.Columns)
+		m.Values = slices.Clone(m.Values)
+		if m.Each != nil {
+			m.Each = new(*m.Each)
+		}
+		return m
+	})
+	for _, d := range defaults {
+		d.remove(&edited[d.mapping])
+	}
+	return edited
+}
+
+// withoutDefaults returns a copy of the mapping without any stated defaults.
+func (m Mapping) withoutDefaults() Mapping {
+	alone := []Mapping{m}
+	return removeDefaults(alone, findStatedDefaults(alone))[0]
+}
+
+// maxSpelledMappings limits the number of spellings of a job, times its number of mappings.
+const maxSpelledMappings = 2048
+
+// spellings returns the mappings with each subset of their stated defaults. If those are too many, a spelling states
+// each setting either everywhere or nowhere.
+func spellings(mappings []Mapping) [][]Mapping {
+	defaults := findStatedDefaults(mappings)
+	isTooMany := len(mappings) > maxSpelledMappings>>len(defaults)
+	groups := make(map[string][]statedDefault)
+	for i, d := range defaults {
+		group := strconv.Itoa(i)
+		if isTooMany {
+			group = d.setting
+		}
+		groups[group] = append(groups[group], d)
+	}
+
+	all := [][]Mapping{mappings}
+	for _, group := range groups {
+		for _, spelling := range all {
+			all = append(all, removeDefaults(spelling, group))
+		}
+	}
+	return all
+}
+
+// hashAliases maps the hashes that an equivalent config may have left in Redis to those of mappings. Earlier releases
+// hashed the defaults that a config stated, which may be any subset of those that it states now. It may also have had
+// no Each before it stated Oldest.
 func hashAliases(mappings []Mapping) map[string]string {
 	withoutEmptyEach := func(m Mapping) Mapping {
-		m = m.withoutDefaults()
 		if m.Take && m.source() == Lists && m.each() == (Each{}) {
 			m.Each = nil
 		}
 		return m
 	}
-	spellings := [][]Mapping{
-		mappings,
-		lists.Map(mappings, Mapping.withoutMappingDefaults),
-		lists.Map(mappings, withoutEmptyEach),
-	}
 
 	aliases := make(map[string]string)
-	for _, spelling := range spellings {
-		aliases[hashVerbatim(spelling...)] = hashMappings(mappings...)
-		for i, m := range spelling {
-			former, current := m.verbatimHashes(), mappings[i].withoutDefaults().verbatimHashes()
-			aliases[former.settings] = current.settings
-			aliases[former.rows] = current.rows
-			aliases[former.lookup] = current.lookup
+	jobHash := hashMappings(mappings...)
+	for _, spelling := range spellings(mappings) {
+		aliases[hashVerbatim(spelling...)] = jobHash
+		aliases[hashVerbatim(lists.Map(spelling, withoutEmptyEach)...)] = jobHash
+	}
+	for _, m := range mappings {
+		current := m.withoutDefaults().verbatimHashes()
+		for _, alone := range spellings([]Mapping{m}) {
+			for _, former := range []routeHashes{alone[0].verbatimHashes(), withoutEmptyEach(alone[0]).verbatimHashes()} {
+				aliases[former.settings] = current.settings
+				aliases[former.rows] = current.rows
+				aliases[former.lookup] = current.lookup
+			}
 		}
 	}
 	maps.DeleteFunc(aliases, func(former, current string) bool { return former == current })
 	return aliases
+}
+
+// chooseReportedHash returns the hash that the oldest worker with an equivalent config reports. Observers and earlier
+// releases compare reports without aliases, and would otherwise see an edit during a rolling upgrade.
+func chooseReportedHash(me Member, others []Member, aliases map[string]string) string {
+	resolve := func(m Member) string { return cmp.Or(aliases[m.Config], m.Config) }
+	oldest := me
+	for _, other := range others {
+		isOlder := cmp.Or(other.Started.Compare(oldest.Started), cmp.Compare(other.ID, oldest.ID)) < 0
+		if isOlder && resolve(other) == resolve(me) {
+			oldest = other
+		}
+	}
+	return oldest.Config
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
@@ -12,6 +13,7 @@ import (
 
 // checkRequired asks for the settings whose default would be a guess. Redis doesn't show what a number or a list means,
 // and a wrong guess destroys stored data while the job looks healthy. It checks only an otherwise valid mapping.
+// Package dialect asks for the settings that depend on the table.
 func (m *Mapping) checkRequired(errs *problems) {
 	if len(*errs) > 0 {
 		return
@@ -21,15 +23,20 @@ func (m *Mapping) checkRequired(errs *problems) {
 	m.requireMerge(errs, mapper)
 	m.requireOldest(errs)
 	m.requireAbsent(errs, mapper)
+	m.requireMissing(errs)
+	m.requireNoRow(errs)
 }
 
 // requireMerge keeps a consumed delta of 3 from replacing a total of 1,000.
 func (m *Mapping) requireMerge(errs *problems, mapper *rows.Mapper) {
-	if !m.Take || m.write() == Insert {
+	if !m.Take || m.isCustom() || m.write() == Insert || mapper.HasStreamIDInKey() {
 		return
 	}
-	for _, c := range m.numberColumns(mapper) {
-		if c.Merge != "" || c.Overwrite {
+
+	primaryKey, others := m.rowColumns()
+	for i, c := range others {
+		mayBeDelta := mapper.ReadsValue(len(primaryKey)+i) && value.MayBeTotal(c.Name, c.tableType())
+		if !mayBeDelta || c.Merge != "" || c.Overwrite {
 			continue
 		}
 		at := c.at("merge")
@@ -54,38 +61,46 @@ func (m *Mapping) requireOldest(errs *problems) {
 	}
 }
 
-// requireAbsent keeps a hash that HINCRBY has recreated with only its views from erasing the stored likes.
+// requireAbsent keeps a hash that HINCRBY has recreated with only its views from erasing the stored title.
 func (m *Mapping) requireAbsent(errs *problems, mapper *rows.Mapper) {
-	updatesFromHash := m.write() == Update && m.source() == Hashes && m.Each == nil
-	if m.Take || !updatesFromHash || m.Absent != "" {
+	copiesHash := m.source() == Hashes && m.Each == nil && !m.Take && !m.isCustom()
+	if !copiesHash || m.write() == Insert || m.Create || m.Absent != "" {
+		return
+	}
+	if fields := lists.Distinct(mapper.ReadFields()); len(fields) < 2 {
 		return
 	}
 
-	numbers := m.numberColumns(mapper)
 	var erasable []string
-	for _, c := range numbers {
-		if c.Absent == "" && c.Merge == "" && c.Default == nil && !c.Required {
+	columns := m.allColumns()
+	for _, fallback := range mapper.Fallbacks() {
+		if c := columns[fallback.ColumnIndex]; c.Absent == "" && c.Merge == "" && c.Default == nil {
 			erasable = append(erasable, c.Name)
 		}
 	}
-	if len(numbers) > 1 && len(erasable) > 0 {
+	if len(erasable) > 0 {
 		errs.addf(setting.Missing("absent"), "a missing field would erase the stored value of %s: "+
 			"set absent: keep if a hash may hold only some of its fields, as after HINCRBY on an expired key, "+
 			"or absent: null if removing a field should clear its column", strings.Join(erasable, ", "))
 	}
 }
 
-// numberColumns returns the table columns that receive a plain number from Redis, except for foreign keys.
-func (m *Mapping) numberColumns(mapper *rows.Mapper) (columns []Column) {
-	if m.isCustom() {
-		return nil
+// requireMissing keeps a removed like from staying in its table, wherever missing: delete could remove it.
+func (m *Mapping) requireMissing(errs *problems) {
+	withDelete := *m
+	withDelete.Missing = Delete
+	if m.Missing == "" && withDelete.deletesEntries() && withDelete.Check() == nil {
+		errs.addf(setting.Missing("missing"), "an entry that is removed from Redis would keep its row: "+
+			"set missing: delete if Redis holds all the rows and its keys don't expire, "+
+			"or missing: keep if rows should outlive their entries")
 	}
+}
 
-	primaryKey, others := m.rowColumns()
-	for i, c := range others {
-		if mapper.ReadsPlainValue(len(primaryKey)+i) && value.MayBeTotal(c.Name, c.tableType()) {
-			columns = append(columns, c)
-		}
+// requireNoRow keeps a chat's first message from being discarded because the chat isn't committed yet.
+func (m *Mapping) requireNoRow(errs *problems) {
+	if m.Take && m.NoRow == "" && m.keyedUpdate() != nil {
+		errs.addf(setting.Missing("no_row"), "an entry would be lost if the UPDATE finds no row: "+
+			"set no_row: park if the row may be committed later and has a unique key, "+
+			"or no_row: drop to discard the entry, as for a deleted row")
 	}
-	return columns
 }

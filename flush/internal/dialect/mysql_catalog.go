@@ -47,12 +47,12 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
   ` + isNotNull + `,
   ` + isComputed + `,
   ` + isView + `,
-  ` + hasDefault + `
+  ` + hasDefault + `, coalesce(COLUMN_DEFAULT, '')
 FROM information_schema.COLUMNS WHERE ` + mysqlIsTable + ` ORDER BY ORDINAL_POSITION` + highRowLimit
 
 	scanColumn := func(rows *sql.Rows) error {
 		var c columnInfo
-		err := rows.Scan(&c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault)
+		err := rows.Scan(&c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault, &c.defaultSQL)
 		if err != nil {
 			return err
 		}

@@ -62,6 +62,9 @@ func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersq
 	}
 	b.session = session
 
+	if err := b.requireStoredIn(ctx, q, stmt); err != nil {
+		return "", err
+	}
 	settings, err := b.chooseSettings(ctx, q, stmt)
 	if err != nil {
 		return "", err
@@ -249,17 +252,27 @@ func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.St
 		return "UNIX_TIMESTAMP", nil
 	}
 
-	const text = "SELECT column_name FROM information_schema.columns" + whereTableName +
-		" AND data_type = 'timestamp'" + unlimited
 	_, tables := findTables(stmt)
+	column, err := findUsedColumn(ctx, q, stmt, tables, "timestamp")
+	if column == "" {
+		return "", err
+	}
+	return fmt.Sprintf("a TIMESTAMP column such as %q", column), nil
+}
+
+// findUsedColumn returns a column of the tables that has this type and that stmt seems to use, or "".
+func findUsedColumn(
+	ctx context.Context, q Queryer, stmt *usersql.Statement, tables []usersql.TableName, dataType string,
+) (string, error) {
+	const text = "SELECT column_name FROM information_schema.columns" + whereTableName + " AND data_type = ?" + unlimited
 	for _, table := range tables {
-		timestampColumns, err := queryColumn[string](ctx, q, text, table.Schema, table.Name)
+		columns, err := queryColumn[string](ctx, q, text, table.Schema, table.Name, dataType)
 		if err != nil {
 			return "", err
 		}
-		for _, column := range timestampColumns {
+		for _, column := range columns {
 			if hasTokenNamed(stmt, column) || fillsAllColumns(stmt) {
-				return fmt.Sprintf("a TIMESTAMP column such as %q", column), nil
+				return column, nil
 			}
 		}
 	}

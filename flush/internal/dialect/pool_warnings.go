@@ -42,35 +42,32 @@ func hasText(t *Table) bool {
 	})
 }
 
-// ZoneWarnings returns a warning for each column that receives UTC times, although the application uses local ones.
+// ZoneWarnings returns a warning for each column that receives UTC times, although the driver reads local ones.
 func (db *DB) ZoneWarnings(ctx context.Context, q Queryer, t *Table, info PoolInfo) ([]string, error) {
-	if !slices.ContainsFunc(slices.Concat(t.Key, t.Columns), defaultsToUTC) {
+	evidence := info.describeLocalTime()
+	if evidence == "" || !slices.ContainsFunc(slices.Concat(t.Key, t.Columns), defaultsToUTC) {
 		return nil, nil
 	}
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
-	evidence := info.describeLocalTime(p.localZone)
-	if evidence == "" {
-		return nil, nil
+	if !p.localZone.isUTC() {
+		return nil, nil // StoredIn is required
 	}
 
 	var found warnings
 	for i, c := range p.columns {
-		codec := &p.codecs[i]
-		typeLacksZone := codec.enforced.hasDate() && !codec.storesInstants
-		if defaultsToUTC(c) && typeLacksZone {
+		if p.storesUTCByDefault(i) {
 			found.addf("column %q of table %q receives times in UTC, but %s: %s", c.Name, t.Name, evidence, storedInHint)
 		}
 	}
 	return found, nil
 }
 
-// ZoneWarnings returns a warning for each parameter that is sent in UTC, although the driver reads local times. The
-// database's zone is no evidence here, because the type of the column that a parameter is written to is unknown.
+// ZoneWarnings returns a warning for each parameter that is sent in UTC, although the driver reads local times.
 func (s *Statements) ZoneWarnings(ctx context.Context, q Queryer, info PoolInfo) ([]string, error) {
-	evidence := info.describeLocalTime(localZone{})
+	evidence := info.describeLocalTime()
 	if evidence == "" {
 		return nil, nil
 	}
@@ -98,18 +95,12 @@ const storedInHint = `set Column.StoredIn to the time zone of the stored values,
 
 func defaultsToUTC(c Column) bool { return c.Type.Kind == value.Timestamp && !c.NamesStoredZone }
 
-// describeLocalTime returns the reason to believe that the application stores local times, or "". A driver that parses
-// times settles the matter, because the application reads them through it.
-func (info PoolInfo) describeLocalTime(databaseZone localZone) string {
-	switch {
-	case info.driverZone != nil && isAlwaysUTC(info.driverZone):
-		return ""
-	case info.driverZone != nil:
-		return fmt.Sprintf("the driver reads them as local times (loc=%s)", info.driverZone)
-	case databaseZone.isUTC():
+// describeLocalTime returns the reason to believe that the application reads local times, or "".
+func (info PoolInfo) describeLocalTime() string {
+	if info.driverZone == nil || isAlwaysUTC(info.driverZone) {
 		return ""
 	}
-	return "the database's time zone is " + databaseZone.name
+	return fmt.Sprintf("the driver reads them as local times (loc=%s)", info.driverZone)
 }
 
 // isAlwaysUTC reports whether a zone has no offset in either January or July of this year.

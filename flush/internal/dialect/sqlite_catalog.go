@@ -18,7 +18,7 @@ import (
 const sqliteColumnsQuery = `SELECT name, type, ` + sqliteIsNotNull + `, ` + sqliteIsComputed + `, ` +
 	sqliteNumberInKey + `,
   ?2,
-  ` + sqliteHasDefault + `
+  ` + sqliteHasDefault + `, coalesce(dflt_value, '')
 FROM pragma_table_xinfo(?1)`
 
 const (
@@ -45,7 +45,7 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	scan := func(rows *sql.Rows) error {
 		var c columnInfo
 		var numberInKey int
-		err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &numberInKey, &c.isView, &c.hasDefault)
+		err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &numberInKey, &c.isView, &c.hasDefault, &c.defaultSQL)
 		if err != nil {
 			return err
 		}

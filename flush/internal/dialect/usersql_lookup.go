@@ -67,7 +67,7 @@ func (s *Statements) CheckRowKey(ctx context.Context, pool *sql.DB) error {
 	key := s.RowKey(ctx, pool)
 	if key == nil {
 		return fmt.Errorf("no_row: park %w, because the UPDATE doesn't name its row by a unique key: "+
-			"compare each column of a unique index in its WHERE clause, or remove no_row", errUnusable)
+			"compare each column of a unique index in its WHERE clause, or set no_row: drop", errUnusable)
 	}
 	return key.err
 }

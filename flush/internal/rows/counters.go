@@ -20,19 +20,27 @@ func (m *Mapper) HasPlainValues() bool {
 	return m.Type == String || m.Type == Hash || m.Type == SortedSet
 }
 
-// ReadsPlainValue reports whether the i-th column reads a whole string, list element, hash field or score, as opposed to
-// a name, or a part of a pattern or of a JSON value.
-func (m *Mapper) ReadsPlainValue(i int) bool {
-	c := &m.columns[i]
+// ReadsValue reports whether the i-th column reads a value or score, or a part of a value or member. A name, a whole
+// member and a position only identify their entry.
+func (m *Mapper) ReadsValue(i int) bool {
+	c := m.resolved(i)
+	isOfMember := (m.Type == Set || m.Type == SortedSet) && !m.columns[i].isFilledByOther
 	switch c.origin {
-	case fromScore:
+	case fromScore, fromValuePart:
 		return true
 	case fromField:
-		return m.Kind() == Hash && !c.IsGenerated
+		return !c.IsGenerated
 	case fromPayload:
-		return m.Type != Set && m.Type != SortedSet // their payload is the member
+		return !isOfMember
+	case fromNamePart:
+		return isOfMember
 	}
 	return false
+}
+
+// HasStreamIDInKey reports whether each entry of a stream has rows of its own.
+func (m *Mapper) HasStreamIDInKey() bool {
+	return m.Type == Stream && anyHasOrigin(m.columns[:m.keyWidth], fromName)
 }
 
 // IsCounter reports whether the i-th column reads a value that KeepsKeys leaves at 0.

@@ -91,6 +91,9 @@ func (s *SQL) checkTable(ctx context.Context, r *route.Route) error {
 	if r.IsCustom() {
 		return fmt.Errorf("flush: mapping %s: %w", r.Name, err)
 	}
+	if r.Name != r.Table.Name {
+		return fmt.Errorf("flush: table %s does not fit its mapping %s: %w", r.Table.Name, r.Name, err)
+	}
 	return fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table.Name, err)
 }
 
@@ -130,12 +133,6 @@ func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
 		return nil
 	}
 	return s.explain(ctx, fmt.Errorf("flush: %w", err))
-}
-
-// CheckZones returns an error for each column that is evidently meant to get the current local time, but would get UTC.
-func (s *SQL) CheckZones(ctx context.Context) error {
-	errs := lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })
-	return errors.Join(errs...)
 }
 
 // tableRoutes returns the mappings that write with generated statements. Only for those is the target table known.

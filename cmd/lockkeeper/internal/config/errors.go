@@ -21,6 +21,10 @@ type Errors struct {
 	File string
 	List []Error
 	More int // number of errors omitted from List
+
+	// Assumed is set if all errors are required settings that a flush config file lacks. It has arbitrary values for
+	// them, so it must only be used for further checks.
+	Assumed *File
 }
 
 // Error formats each error on its own line, as file:line:column: message.

@@ -29,6 +29,8 @@ type reader struct {
 	levels []level  // of this kind of file
 	errors []Error
 	keys   []*node // the setting "keys" of each mapping
+
+	questions int // how many of the errors ask for a required setting
 }
 
 // parse returns the root of the file's only YAML document, or nil after recording an error.

@@ -102,10 +102,6 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, err)
 	}
 
-	if err := s.CheckZones(ctx); err != nil {
-		a.Log.Warn("a column may store times in the wrong time zone", "job", j.Job, "error", err)
-	}
-
 	if err := errors.Join(refused, s.CheckWrites(ctx)); err != nil { // flush run may connect as a different user
 		a.Log.Warn("this user can't write to the tables", "job", j.Job, "error", err)
 	}
