@@ -61,7 +61,7 @@ func (d Database) reason(err error) string {
 	case "3159":
 		return "the server requires TLS: add ?tls=true"
 	case "1045": // also from a MariaDB that demands TLS
-		if d.server.mysql.tlsMode == tlsUnset || d.server.mysql.tlsMode == tlsDisabled {
+		if !d.server.mysql.usesTLS() {
 			return login + "; if the server requires TLS, add ?tls=true"
 		}
 

@@ -14,7 +14,7 @@ import (
 type tlsMode int
 
 const (
-	tlsUnset tlsMode = iota // no TLS, as in the driver
+	tlsUnset tlsMode = iota // like tlsPreferred, as in the mysql client; see usesTLS and plaintextFallback
 	tlsDisabled
 	tlsPreferred
 	tlsRequired
@@ -81,9 +81,18 @@ func (o *mysqlOptions) completeTLS() error {
 	return nil
 }
 
+// usesTLS reports whether a connection uses TLS if the server offers it. A Unix socket needs none.
+func (o *mysqlOptions) usesTLS() bool {
+	if o.tlsMode == tlsUnset {
+		return o.socket == ""
+	}
+
+	return o.tlsMode != tlsDisabled
+}
+
 // tlsConfig reads the files. It returns nil for a connection without TLS. The driver adds the name of the host.
 func (o *mysqlOptions) tlsConfig() (*tls.Config, error) {
-	if o.tlsMode <= tlsDisabled {
+	if !o.usesTLS() {
 		return nil, nil
 	}
 

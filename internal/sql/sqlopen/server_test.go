@@ -317,7 +317,7 @@ func TestTLSOptionsControlEncryption(t *testing.T) {
 			"sslmode=verify-full": untrusted,
 		},
 		sqltest.MariaDB: {
-			"tls=false": plain, "": plain, "tls=preferred": encrypted, "tls=skip-verify": encrypted, "tls=true": untrusted,
+			"tls=false": plain, "": encrypted, "tls=preferred": encrypted, "tls=skip-verify": encrypted, "tls=true": untrusted,
 		},
 	}
 	tests[sqltest.MySQL] = tests[sqltest.MariaDB]
@@ -355,7 +355,8 @@ func TestTLSOptionsControlEncryption(t *testing.T) {
 
 			require.NoError(t, server.Exec(t.Context(), "", "SET GLOBAL require_secure_transport = 1"))
 			check("tls=skip-verify", encrypted)
-			assertOpenFails(t, base, "add ?tls=true")
+			check("", encrypted)
+			assertOpenFails(t, base+"?ssl-mode=DISABLED", "add ?tls=true")
 		})
 	}
 }

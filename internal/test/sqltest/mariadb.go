@@ -106,6 +106,9 @@ func (m *mariadb) command(s *Server) *exec.Cmd {
 
 	if s.tls {
 		cmd.Args = append(cmd.Args, "--ssl-cert="+s.CertFile(), "--ssl-key="+s.keyFile())
+	} else {
+		// MySQL and MariaDB 11.4 generate a certificate, and a Proxy can't read encrypted statements.
+		cmd.Args = append(cmd.Args, "--loose-skip-ssl")
 	}
 
 	killWithParent(cmd.SysProcAttr, syscall.SIGKILL)

@@ -36,5 +36,16 @@ func (m *mysql) prepare(ctx context.Context, s *Server) error {
 func (m *mysql) command(s *Server) *exec.Cmd {
 	cmd := m.mariadb.command(s)
 	cmd.Args = append(cmd.Args, "--mysqlx=OFF", "--skip-log-bin", "--max-allowed-packet=16M") // MariaDB's packet limit
+	if !s.tls {
+		cmd.Args = append(cmd.Args, "--tls-version=") // MySQL 8.4 has no --skip-ssl
+	}
+
+	return cmd
+}
+
+// client asks for the server's public key, without which caching_sha2_password needs TLS.
+func (m *mysql) client(ctx context.Context, s *Server, database, statement string) *exec.Cmd {
+	cmd := m.mariadb.client(ctx, s, database, statement)
+	cmd.Args = append(cmd.Args, "--get-server-public-key")
 	return cmd
 }
