@@ -96,17 +96,20 @@ func (c *Column) checkFixedText(columnType value.Type, settingName, text string)
 	if c.usesClock() {
 		return nil // text is Now, which stands for the current time in a timestamp or date column
 	}
-	_, err := columnType.Convert(text, value.Rules{Round: c.Round, Replace: c.Replace})
-	if err == nil {
-		return nil
-	}
 
 	at := c.at(settingName)
-	if text == Now {
+	if text == Now && columnType.Kind.IsNumber() {
 		return at.Errorf("%s %q is not supported for type %s, only for timestamp and date columns: "+
 			"to store a Unix time, compute it in a mapping with sql", settingName, Now, c.Type)
 	}
-	return at.Errorf("%s %w", settingName, err)
+	if text == Now {
+		return at.Errorf("%s %q is the current time only for the types timestamp and date, not %s: "+
+			"use one of them, even for a text column", settingName, Now, c.Type)
+	}
+	if _, err := columnType.Convert(text, value.Rules{Round: c.Round, Replace: c.Replace}); err != nil {
+		return at.Errorf("%s %w", settingName, err)
+	}
+	return nil
 }
 
 // checkAsKey checks a key column whose values must correspond one to one with their text in Redis. For

@@ -264,18 +264,31 @@ func TestDefaultNowIsTimeOfConversion(t *testing.T) {
 			{Name: "given", Type: Date, Default: new(Now)},
 			{Name: "at", Type: "timestamp(s)", Default: new(Now)},
 			{Name: "day", Type: Date, Default: new(Now), Zone: "America/New_York"},
-			{Name: "word", Type: Text, Default: new(Now)},
 		}}
 		require.NoError(t, m.Check())
 		mapper := m.compile(sharesRows).Mapper
 
 		time.Sleep(time.Hour + time.Nanosecond)
 		row, bad := valuesOf(mapper, &rows.Value{
-			Type: rows.Hash, Texts: []string{"2026-01-02", "", "", ""}, Missing: []bool{false, true, true, true},
+			Type: rows.Hash, Texts: []string{"2026-01-02", "", ""}, Missing: []bool{false, true, true},
 		})
 
-		assertOutcome(t, row, bad, storedAs(`"2026-01-02" 2000-01-01T01:00:00Z "1999-12-31" "now"`))
+		assertOutcome(t, row, bad, storedAs(`"2026-01-02" 2000-01-01T01:00:00Z "1999-12-31"`))
 	})
+}
+
+func TestNowIsNotStoredAsAWord(t *testing.T) {
+	for name, column := range map[string]Column{
+		"text default":  {Name: "at", Type: Text, Default: new(Now)},
+		"text constant": {Name: "at", Type: Text, Constant: new(Now)},
+		"bytes default": {Name: "at", Type: Bytes, Default: new(Now)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := Mapping{Keys: "{id}", Table: "t", Key: []Column{{Name: "id", Type: Text}}, Columns: []Column{column}}
+
+			assert.Contains(t, fmt.Sprint(m.Check()), "only for the types timestamp and date")
+		})
+	}
 }
 
 // valuesOf returns the cells after the key, for a mapping whose key has one part.
