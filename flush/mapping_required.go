@@ -22,6 +22,7 @@ func (m *Mapping) checkRequired(errs *problems) {
 	mapper, _ := m.newMapper(m.hasExactKey()) // checkSource has found no error
 	m.requireMerge(errs, mapper)
 	m.requireOldest(errs)
+	m.checkNullParameters(errs, mapper)
 	m.requireAbsent(errs, mapper)
 	m.requireMissing(errs)
 	m.requireNoRow(errs)

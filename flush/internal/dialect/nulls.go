@@ -5,8 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
 // NullRules say what the database does if a write has no value for a column.
@@ -30,30 +28,6 @@ func (db *DB) ReadNullRules(ctx context.Context, q Queryer, t *Table) (map[strin
 		rules[mapped.Name] = p.nullRulesOf(mapped.Name)
 	}
 	return rules, nil
-}
-
-// FindNullTarget returns a column that the user's statements set to NULL in existing rows if a parameter is NULL, or "".
-// param is an index in names, which lists all parameters.
-func (db *DB) FindNullTarget(ctx context.Context, q Queryer, texts, names []string, param int) (string, NullRules, error) {
-	statements, err := usersql.Parse(&db.server.facts().syntax, texts, names)
-	if err != nil {
-		return "", NullRules{}, err
-	}
-	for _, s := range statements {
-		target, found := s.FindNullAssignment(param)
-		if !found {
-			continue
-		}
-
-		// If the catalog lacks the table under this spelling, there are no rules that could excuse the NULL.
-		name := strings.TrimPrefix(target.Table.Schema+"."+target.Table.Name, ".")
-		info := newTableInfo(db.server, &Table{Name: name, Write: Update, KeepsRows: true, IsTaken: true})
-		if err := db.WithSettings(ctx, q, func(q Queryer) error { return info.readCatalog(ctx, q) }); err != nil {
-			return "", NullRules{}, err
-		}
-		return target.Column, info.nullRulesOf(target.Column), nil
-	}
-	return "", NullRules{}, nil
 }
 
 // nullRulesOf returns the rules for a column, or none if the table lacks it.

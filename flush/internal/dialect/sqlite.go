@@ -20,7 +20,7 @@ type sqlite struct {
 func newSQLite() server { return sqlite{schema: new(atomic.Pointer[sqliteSchema])} }
 
 var sqliteFacts = facts{
-	syntax:         usersql.Syntax{BacktickQuotes: true, BracketQuotes: true, AtPlaceholders: true},
+	syntax:         usersql.Syntax{BacktickQuotes: true, BracketQuotes: true, AtPlaceholders: true, Strict: []string{"||"}},
 	reservedPrefix: "sqlite_",
 
 	types:       sqliteTypes,

@@ -17,9 +17,14 @@ type TableName = usersql.TableName
 // A Filter says which rows an UPDATE or a DELETE in those statements affects.
 type Filter = usersql.Filter
 
-// FindTableUse analyzes a mapping's statements, whose parameters are names. The database is unknown, so it uses the
-// syntax that yields the fewest tokens, and has therefore recognized the most quotes and comments.
+// FindTableUse analyzes a mapping's statements, whose parameters are names.
 func FindTableUse(texts, names []string) TableUse {
+	return usersql.FindTableUse(parseInLikeliestSyntax(texts, names))
+}
+
+// parseInLikeliestSyntax parses statements for an unknown database. It uses the syntax that yields the fewest tokens,
+// and has therefore recognized the most quotes and comments.
+func parseInLikeliestSyntax(texts, names []string) []*usersql.Statement {
 	var best []*usersql.Statement
 	fewest := math.MaxInt
 	for _, known := range servers {
@@ -36,7 +41,7 @@ func FindTableUse(texts, names []string) TableUse {
 			fewest = tokens
 		}
 	}
-	return usersql.FindTableUse(best)
+	return best
 }
 
 // Use is like FindTableUse, for the generated statements that insert into the table.

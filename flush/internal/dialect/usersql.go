@@ -199,6 +199,11 @@ func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
 	if err != nil {
 		return nil, err
 	}
+	for i, stmt := range s.parsed {
+		if err := s.checkNullParameters(ctx, q, stmt); err != nil {
+			return nil, usersql.InStatement(i, err)
+		}
+	}
 	s.bound.Store(&timedBinding{binding: b, boundAt: now})
 	return b, nil
 }

@@ -133,20 +133,27 @@ func (l *linter) warnOfGuessedParameters() {
 	}
 }
 
-// NullableParameters returns the indexes of the numeric SQL parameters that are NULL if a consumed hash lacks their field.
+// NullableParameters returns the indexes of the SQL parameters that are NULL if a consumed hash lacks their field.
 func (m *Mapper) NullableParameters() (indexes []int) {
-	// A hash is consumed only if it has a non-key field, so one can be missing only if there are several.
-	nonKeyFields := len(m.fieldColumns) - m.keyFieldCount
-	if !m.IsTaken || m.Kind() != Hash || nonKeyFields <= 1 {
+	if !m.IsTaken || m.Kind() != Hash {
 		return nil
 	}
 
-	for i := m.keyWidth; i < len(m.columns); i++ {
+	fields := make(map[string]bool)
+	for i := m.keyWidth; i < m.Width(); i++ {
 		c := &m.columns[i]
-		isNumericField := c.origin == fromField && c.Type.Kind.IsNumber()
-		if isNumericField && c.Default == nil && !c.Required {
+		if c.origin != fromField || c.IsGenerated {
+			continue
+		}
+		fields[c.Field] = true
+		if c.Default == nil && !c.Required && c.Field != WholeField {
 			indexes = append(indexes, i)
 		}
+	}
+
+	// A hash is consumed only if it has a non-key field, so one can be missing only if there are several.
+	if len(fields) <= 1 {
+		return nil
 	}
 	return indexes
 }

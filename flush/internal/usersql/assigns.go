@@ -3,8 +3,7 @@ package usersql
 // AssignsColumns reports whether the statement can set columns of an existing row, as an UPDATE, an upsert, a MERGE or
 // a REPLACE does.
 func (s *Statement) AssignsColumns() bool {
-	isInsertOrReplace := s.At(s.Verb+1).Is("OR") && s.At(s.Verb+2).Is("REPLACE")
-	if s.At(s.Verb).Is("REPLACE") || isInsertOrReplace {
+	if s.replacesRows() {
 		return true
 	}
 
@@ -15,4 +14,10 @@ func (s *Statement) AssignsColumns() bool {
 		}
 	}
 	return false
+}
+
+// replacesRows reports whether the statement is a REPLACE or an INSERT OR REPLACE.
+func (s *Statement) replacesRows() bool {
+	isInsertOrReplace := s.At(s.Verb+1).Is("OR") && s.At(s.Verb+2).Is("REPLACE")
+	return s.At(s.Verb).Is("REPLACE") || isInsertOrReplace
 }

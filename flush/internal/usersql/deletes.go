@@ -20,13 +20,10 @@ func (s *Statement) parseDelete() *Filter {
 
 // addInsertedParams records the parameters that a statement inserts into the columns that it lists.
 func (use *TableUse) addInsertedParams(s *Statement) {
-	for i, t := range s.Tokens {
-		if t.Kind != Param {
-			continue
-		}
-		if column, _ := s.insertedColumn(i); column != "" {
-			table, _, _ := s.findSetClause()
-			use.insertedParams[qualify(table, column)] = t.Param
+	for _, a := range s.assignments() {
+		value := s.At(a.start)
+		if a.isInserted && a.Column != "" && value.Kind == Param && a.end == a.start+1 {
+			use.insertedParams[qualify(a.Table, a.Column)] = value.Param
 		}
 	}
 }

@@ -8,18 +8,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestFindNullAssignment(t *testing.T) {
+func TestFindClearedColumns(t *testing.T) {
 	const insert = "INSERT INTO t (id, a) VALUES (:id, :n) "
 	const upsert = insert + "ON CONFLICT (id) DO UPDATE SET "
 	for text, want := range map[string]bool{
-		"UPDATE t SET b = 1, a = a + :n WHERE id = :id":           true,
-		"UPDATE t SET a = :n":                                     true,
-		"UPDATE t SET a = coalesce(a, 0) + :n":                    true,
-		"UPDATE t SET a = (a + CAST(:n AS int)) * 2":              true,
-		upsert + "a = t.a + :n":                                   true,
-		upsert + "a = t.a + excluded.a":                           true,
-		insert + "ON DUPLICATE KEY UPDATE a = a + VALUES(a)":      true,
-		insert + "AS new ON DUPLICATE KEY UPDATE a = t.a + new.a": true,
+		"UPDATE t SET b = 1, a = a + :n WHERE id = :id":                                         true,
+		"UPDATE t SET a = :n":                                                                   true,
+		"UPDATE t SET a = coalesce(a, 0) + :n":                                                  true,
+		"UPDATE t SET a = (a + CAST(:n AS int)) * 2":                                            true,
+		upsert + "a = t.a + :n":                                                                 true,
+		upsert + "a = t.a + excluded.a":                                                         true,
+		insert + "ON DUPLICATE KEY UPDATE a = a + VALUES(a)":                                    true,
+		insert + "AS new ON DUPLICATE KEY UPDATE a = t.a + new.a":                               true,
+		"UPDATE t SET a = max(a, round(:n))":                                                    true,
+		"UPDATE t SET a = concat(a, :n)":                                                        true,
+		"UPDATE OR IGNORE t SET (b, a) = (1, :n) WHERE id = :id":                                true,
+		"UPDATE t SET b = ARRAY[1, 2], a = :n::int":                                             true,
+		"UPDATE t SET b = CASE WHEN b > 0 THEN 1 END, t.a = :n":                                 true,
+		"REPLACE INTO t (id, a) VALUES (:id, :n)":                                               true,
+		"INSERT OR REPLACE INTO t (id, a) VALUES (:id, :n)":                                     true,
+		"INSERT INTO t SET a = :n ON DUPLICATE KEY UPDATE a = a + VALUES(a)":                    true,
+		"INSERT INTO t (a) SELECT 2 * :n FROM u ON CONFLICT (id) DO UPDATE SET a = excluded.a":  true,
+		"WITH u AS (UPDATE t SET a = a + :n RETURNING id) INSERT INTO log SELECT id, :n FROM u": true,
+		"MERGE INTO t USING u ON true WHEN MATCHED THEN UPDATE SET a = a + :n WHEN NOT MATCHED THEN INSERT (a) VALUES (:n)": true,
 
 		"UPDATE t SET a = a + coalesce(:n, 0)":                      false,
 		"UPDATE t SET a = coalesce((a + :n), a)":                    false,
@@ -27,22 +38,31 @@ func TestFindNullAssignment(t *testing.T) {
 		"UPDATE t SET a = a + :n WHERE id = :id AND :n IS NOT NULL": false,
 		"UPDATE t SET a = a + :id":                                  false,
 		"INSERT INTO t SET id = :id, a = :n":                        false,
-		"CALL p(:id, :n)":                                           false,
-		insert:                                                      false,
-		upsert + "b = excluded.b":                                   false,
-		upsert + "a = coalesce(excluded.a, t.a)":                    false,
-		upsert + "a = excluded.a WHERE excluded.a > t.a":            false,
-		insert + "ON DUPLICATE KEY UPDATE a = IFNULL(VALUES(a), a)": false,
+		"UPDATE t SET a = greatest(a, :n)":                          false,
+		"UPDATE t SET a = a || :n":                                  false,
+		"UPDATE t SET a = a OR :n":                                  false,
+		"UPDATE t SET a = a <=> :n":                                 false,
+		"UPDATE t SET a = (:n, 1)":                                  false,
+		"UPDATE t SET a[1] = :n":                                    false,
+		"UPDATE t SET a = json_set(a, '$.n', :n)":                   false,
+		"UPDATE t SET a = a - :n WHERE a >= :n":                     false,
+		"INSERT INTO t (a) SELECT :n WHERE :n > 0 ON CONFLICT (id) DO UPDATE SET a = excluded.a": false,
+		"CALL p(:id, :n)":                        false,
+		insert:                                   false,
+		upsert + "b = excluded.b":                false,
+		upsert + "a = coalesce(excluded.a, t.a)": false,
+		upsert + "a = excluded.a WHERE excluded.a > t.a":                                                          false,
+		insert + "ON DUPLICATE KEY UPDATE a = IFNULL(VALUES(a), a)":                                               false,
 		"INSERT INTO t (id, a) VALUES (:id, coalesce(:n, 0)) ON CONFLICT (id) DO UPDATE SET a = t.a + excluded.a": false,
 	} {
 		statements, err := parse(usersql.Syntax{SafeCalls: true}, text)
 		require.NoError(t, err, text)
 
-		found, ok := statements[0].FindNullAssignment(1)
+		cleared := statements[0].FindClearedColumns(1, []string{"CONCAT"})
 
-		assert.Equal(t, ok, want, text)
-		if want {
-			assert.Equal(t, found, usersql.Assignment{Table: usersql.TableName{Name: "t"}, Column: "a"}, text)
+		assert.Equal(t, len(cleared) > 0, want, text)
+		for _, a := range cleared {
+			assert.Equal(t, a.Table.Name+"."+a.Column, "t.a", text)
 		}
 	}
 }

@@ -17,31 +17,14 @@ type TableUse struct {
 
 	Deletes []*Filter // those of the DELETE statements for the tables in Deleted
 
-	roles          map[string]role // by parameter name
-	insertedParams map[string]int  // by table and column
+	insertedParams map[string]int // by table and column
 }
-
-// A role says what the statements do with a parameter, and thus what happens if it is NULL.
-type role uint8
-
-const (
-	roleOther     role = iota // anything else, or several roles
-	roleSummed                // it is added or subtracted
-	roleCoalesced             // it has a fallback value
-)
-
-// OnlySums reports whether a parameter appears only as a term of a sum, where 0 changes nothing.
-func (use *TableUse) OnlySums(parameter string) bool { return use.roles[parameter] == roleSummed }
-
-// Coalesces reports whether a parameter has a fallback value wherever it appears.
-func (use *TableUse) Coalesces(parameter string) bool { return use.roles[parameter] == roleCoalesced }
 
 // FindTableUse analyzes the statements of one mapping.
 func FindTableUse(statements []*Statement) TableUse {
-	use := TableUse{roles: make(map[string]role), insertedParams: make(map[string]int)}
+	use := TableUse{insertedParams: make(map[string]int)}
 	for _, s := range statements {
 		use.add(s)
-		use.addRoles(s)
 		use.addInsertedParams(s)
 		if filter := s.parseDelete(); filter != nil {
 			use.Deletes = append(use.Deletes, filter)
@@ -95,49 +78,6 @@ func (use *TableUse) add(s *Statement) {
 		assignments := Statement{Tokens: s.Tokens[start:end]}
 		use.Accumulates = use.Accumulates || assignments.Has("+", "-", "GREATEST", "LEAST", "MAX", "MIN")
 	}
-}
-
-// addRoles records the role of each parameter. If an upsert's assignments refer to an inserted value, as in
-// excluded.n or VALUES(n), they determine its role.
-func (use *TableUse) addRoles(s *Statement) {
-	_, assignments, _ := s.findSetClause()
-	isUpsert := assignments >= 0 && s.At(s.Verb).Is("INSERT")
-	var assigned []string
-	for i, t := range slices.Backward(s.Tokens) {
-		name, first, last := t.Name(), i, i
-		switch {
-		case t.Kind == Param:
-			name = t.paramName()
-		case isUpsert && s.At(i-1).Is(".") && s.At(i-2).Is("EXCLUDED"):
-			first = i - 2
-		case isUpsert && i > assignments && s.At(i-2).Is("VALUES"):
-			first, last = i-2, i+1
-		default:
-			continue
-		}
-		if isUpsert && i >= assignments {
-			assigned = append(assigned, name)
-		} else if slices.Contains(assigned, name) {
-			continue
-		}
-
-		found := s.roleOf(first, last)
-		if earlier, ok := use.roles[name]; ok && earlier != found {
-			found = roleOther
-		}
-		use.roles[name] = found
-	}
-}
-
-// roleOf returns the role of the value that spans the tokens from first to last.
-func (s *Statement) roleOf(first, last int) role {
-	switch {
-	case s.At(first-2).Is("COALESCE", "IFNULL"):
-		return roleCoalesced
-	case s.At(first-1).Is("+", "-"), s.At(last+1).Is("+", "-") && !s.At(first-1).Is("*", "/", "%"):
-		return roleSummed
-	}
-	return roleOther
 }
 
 // precedesTable reports whether token i introduces a table whose existing rows the statement uses.

@@ -25,6 +25,8 @@ type Syntax struct {
 
 	SafeCalls       bool // CALL is supported, and the server rejects a procedure's COMMIT inside a transaction
 	CommittingCalls bool // CALL is supported, and a procedure can commit the caller's transaction
+
+	Strict []string // the functions and operators that return NULL for a NULL operand, unlike in other databases
 }
 
 // A TokenKind says what a Token is.

@@ -225,8 +225,6 @@ func TestCheckReportsMappingsThatWouldLoseCounts(t *testing.T) {
 			code:     cli.ExitUsage, want: "set field to id or value"},
 		{name: "unused placeholder", settings: sql + "{post_id: int64, n: int64}",
 			code: cli.ExitOK, want: "looks for :post_id, :n in the value, and {id} is unused"},
-		{name: "nullable parameter", settings: sql + "{post_id: {type: int64, required: true}, n: int64}",
-			code: cli.ExitOK, want: "so :n can be NULL"},
 		{name: "unused parameter", settings: sql + "{id: int64, post_id: int64, n: int64}",
 			code: cli.ExitOK, want: "no statement uses :id"},
 		{name: "parameter from a placeholder", settings: sql + "{post_id: {type: int64, field: id}, n: int64}",
