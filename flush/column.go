@@ -94,7 +94,8 @@ type Column struct {
 	Absent Absent `json:",omitempty"`
 
 	// Zone is the time zone, such as "Asia/Shanghai", of Timestamp values in Redis that don't specify one. It
-	// defaults to StoredIn. Values are converted to UTC, or to StoredIn, for writing.
+	// defaults to StoredIn. Values are converted to UTC, or to StoredIn, for writing. If neither is set and the
+	// database isn't in UTC, a value without an offset is parked instead of being written to a zone-aware column.
 	//
 	// A time that is skipped or repeated at a daylight saving transition uses the offset from before the
 	// transition. Import time/tzdata if your hosts have no time zone database.
@@ -172,7 +173,7 @@ func (c *Column) tableColumn() dialect.Column {
 	t := c.tableType()
 
 	// A time that the application writes as text may omit its zone. A Unix time needs none.
-	mayLackZone := t.Unit == value.RFC3339 && !c.isGenerated()
+	mayLackZone := t == value.Type{Kind: value.Timestamp}
 	return dialect.Column{
 		Name:            c.Name,
 		Type:            t,
@@ -181,7 +182,7 @@ func (c *Column) tableColumn() dialect.Column {
 		HasDefault:      c.Default != nil,
 		StoredIn:        c.storedZone(),
 		NamesStoredZone: c.StoredIn != "",
-		AssumesUTC:      c.Zone == "" && mayLackZone,
+		AssumesUTC:      c.Zone == "" && c.StoredIn == "" && mayLackZone,
 	}
 }
 

@@ -267,7 +267,7 @@ func warnOfColumnLosses(losses *warnings, p *plan, i int) {
 		return
 	}
 
-	problems := []string{p.describeLoss(i), p.describeZone(i)}
+	problems := []string{p.describeLoss(i)}
 	if !p.isKeyColumn(i) && mapped.Type.Kind == value.Text {
 		problems = append(problems, describeMisreading(codec.enforced))
 	}

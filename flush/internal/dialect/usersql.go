@@ -93,7 +93,8 @@ type binding interface {
 // A timedBinding is a cached binding. It expires after maxPlanAge, because the schema may have changed.
 type timedBinding struct {
 	binding
-	boundAt time.Time
+	boundAt     time.Time
+	offsetRules []offsetRule
 }
 
 // ParseStatements parses statements in which :name refers to one of params. It doesn't query the database.
@@ -162,6 +163,9 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 	if err != nil {
 		return err
 	}
+	if err := checkOffsets(bound.offsetRules, rows); err != nil {
+		return err
+	}
 	if !s.hasPassedPolicies.Load() {
 		// Look for a visible row before the statements run too, because they may hide the rows that they update.
 		if err := s.checkUpdatable(ctx, tx); err != nil {
@@ -179,17 +183,17 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 }
 
 // bindUnlessCached returns the cached binding, or a new one if it is missing or has expired.
-func (s *Statements) bindUnlessCached(ctx context.Context, tx *sql.Tx) (binding, error) {
+func (s *Statements) bindUnlessCached(ctx context.Context, tx *sql.Tx) (*timedBinding, error) {
 	cached := s.bound.Load()
 	if cached != nil && time.Since(cached.boundAt) <= maxPlanAge {
-		return cached.binding, nil
+		return cached, nil
 	}
 	return s.bind(ctx, tx)
 }
 
 // bind rewrites the statements for the current schema and session, and caches the result. On PostgreSQL, which uses
 // savepoints to do this, q must be a transaction.
-func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
+func (s *Statements) bind(ctx context.Context, q preparer) (*timedBinding, error) {
 	var last binding
 	if b := s.bound.Load(); b != nil {
 		last = b.binding
@@ -199,13 +203,20 @@ func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	bound := &timedBinding{binding: b, boundAt: now}
 	for i, stmt := range s.parsed {
 		if err := s.checkNullParameters(ctx, q, stmt); err != nil {
 			return nil, usersql.InStatement(i, err)
 		}
+		rules, err := s.readOffsetRules(ctx, q, stmt)
+		if err != nil {
+			return nil, err
+		}
+		bound.offsetRules = append(bound.offsetRules, rules...)
 	}
-	s.bound.Store(&timedBinding{binding: b, boundAt: now})
-	return b, nil
+	s.bound.Store(bound)
+	return bound, nil
 }
 
 // bindEach calls rewrite for each statement, and returns the resulting SQL. On failure, it discards the cached

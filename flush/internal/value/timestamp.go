@@ -42,7 +42,20 @@ func parseRFC3339(s string, c *Calendar) (any, error) {
 	if fields.second == "60" {
 		return nil, fmt.Errorf("%s has a leap second", quote(s))
 	}
-	return newTimestamp(s, wall.unix(offset), nanos)
+	v, err := newTimestamp(s, wall.unix(offset), nanos)
+	if at, isTime := v.(time.Time); isTime && fields.zone == "" && c != nil && c.Zone == nil {
+		return at.In(assumedUTC), nil
+	}
+	return v, err
+}
+
+// assumedUTC is the location of a time that is in UTC only because neither its text nor its Calendar names a zone.
+var assumedUTC = time.FixedZone("UTC", 0)
+
+// LacksOffset reports whether v is a time for which Convert had a Calendar without a zone, and assumed UTC.
+func LacksOffset(v any) bool {
+	at, isTime := v.(time.Time)
+	return isTime && at.Location() == assumedUTC
 }
 
 // timestampFields are the unchecked parts of a text such as 2006-01-02T15:04:05.123+01:00.

@@ -1,0 +1,118 @@
+package dialect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// This file rejects the times whose zone would be a guess, in a database that isn't in UTC.
+
+// An offsetRule rejects a time without an offset for a column that has a time zone. The flush would read that time in
+// UTC, and the application's own statements in the database's zone.
+type offsetRule struct {
+	index int    // of the value in a row
+	name  string // of the mapping's column or parameter
+	zone  localZone
+}
+
+// needsOffsetRule reports whether the times for a column need an offset.
+func (info *tableInfo) needsOffsetRule(mapped Column, column *columnInfo) bool {
+	if column == nil || !mapped.AssumesUTC || info.databaseZone.isUTC() || !column.enforced.hasDate() {
+		return false
+	}
+	return info.server.buildCodec(info, mapped, column, false).storesInstants
+}
+
+// offsetRules returns the rules for the mapping's columns.
+func (p *plan) offsetRules() []offsetRule {
+	var rules []offsetRule
+	for i, c := range p.columns {
+		if p.needsOffsetRule(c, p.codecs[i].column) {
+			rules = append(rules, offsetRule{index: i, name: c.Name, zone: p.databaseZone})
+		}
+	}
+	return rules
+}
+
+// readOffsetRules returns the rules for the parameters whose times may lack an offset.
+func (s *Statements) readOffsetRules(ctx context.Context, q Queryer, stmt *usersql.Statement) ([]offsetRule, error) {
+	var rules []offsetRule
+	for i, param := range s.params {
+		if !param.AssumesUTC {
+			continue
+		}
+		for _, copied := range stmt.FindCopies(i) {
+			info, column, err := s.db.readAssignedColumn(ctx, q, copied)
+			if err != nil {
+				return nil, err
+			}
+			if err := info.readLocalZone(ctx, q); err != nil {
+				return nil, err
+			}
+			if info.needsOffsetRule(param, column) {
+				rules = append(rules, offsetRule{index: i, name: param.Name, zone: info.databaseZone})
+			}
+		}
+	}
+	return rules, nil
+}
+
+// checkOffsets returns an error if a row breaks a rule.
+func checkOffsets(rules []offsetRule, rows [][]any) error {
+	for _, rule := range rules {
+		if slices.ContainsFunc(rows, func(row []any) bool { return value.LacksOffset(row[rule.index]) }) {
+			return fmt.Errorf("the time for %q %w, and the database's time zone is %s: "+
+				"name the zone of the times in Redis, as in zone: Asia/Shanghai or zone: UTC",
+				rule.name, errNoOffset, rule.zone.name)
+		}
+	}
+	return nil
+}
+
+// checkClock rejects statements in which reading the clock changes the zone that a parameter is truncated or formatted
+// in; see usesLocalZone. Adding "updated_at = now()" would otherwise move the first hours of February to January.
+func (b *postgresBinding) checkClock(ctx context.Context, tx Queryer) error {
+	run := &postgresRun{Statements: b.user, casts: b.casts}
+	if !run.usesCast("::timestamptz") || !run.readsClock() {
+		return nil
+	}
+	i, param, found := b.findZoneDependence()
+	if !found {
+		return nil
+	}
+	zone, err := b.readZone(ctx, tx)
+	if err != nil || utcName.MatchString(zone.name) {
+		return err
+	}
+	return usersql.InStatement(i, schemaError{fmt.Errorf("it truncates or formats %s in the database's time zone "+
+		"instead of UTC, only because the sql also reads the clock: name the zone that you mean, "+
+		"as in (%[1]s AT TIME ZONE '%s')", param, zone.name)})
+}
+
+// findZoneDependence returns the first statement, and its parameter, whose result depends on the session's time zone.
+func (b *postgresBinding) findZoneDependence() (statement int, param string, found bool) {
+	for i, stmt := range b.user.parsed {
+		casts := b.casts[i]
+		for position, token := range stmt.Tokens {
+			if token.Kind != usersql.Param {
+				continue
+			}
+			cast := casts[0]
+			casts = casts[1:]
+			isTime := b.user.params[token.Param].Type.Kind == value.Timestamp && cast != "::timestamp"
+			if isTime && stmt.DependsOnZone(position, cast != noCast) {
+				return i, token.Text, true
+			}
+		}
+	}
+	return 0, "", false
+}
+
+// mayLackOffsets reports whether any of the mapping's columns has AssumesUTC.
+func (t *Table) mayLackOffsets() bool {
+	return slices.ContainsFunc(slices.Concat(t.Key, t.Columns), func(c Column) bool { return c.AssumesUTC })
+}

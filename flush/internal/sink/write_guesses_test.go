@@ -1,0 +1,123 @@
+package sink_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// flushtest.ForDatabases puts the databases in the time zone +05:45.
+
+func statementMapping(sql string, values ...string) flush.Mapping {
+	return flush.Mapping{Name: "edit", Keys: "edit:{id}", Take: true, Values: flushtest.Columns(values...), SQL: []string{sql}}
+}
+
+// PostgreSQL ignores NULL in GREATEST, in concat and next to an array, but not in other concatenations:
+// https://www.postgresql.org/docs/current/functions-conditional.html#FUNCTIONS-GREATEST-LEAST
+// https://dev.mysql.com/doc/refman/8.4/en/comparison-operators.html#function_greatest
+func TestMissingFieldMustNotClearAColumn(t *testing.T) {
+	t.Parallel()
+	isRejected := map[sqlfence.Dialect]map[string]bool{
+		sqlfence.Postgres: {"s = greatest(s, :s)": false, "s = concat(s, :s)": false, "s = s || :s": true, "tags = tags || :s::text": false},
+		sqlfence.MariaDB:  {"s = greatest(s, :s)": true, "s = concat(s, :s)": true, "s = concat_ws('', s, :s)": false},
+		sqlfence.SQLite:   {"s = s || :s": true, "s = coalesce(s || :s, s)": false},
+	}
+	flushtest.ForDatabases(t, storetest.Kinds, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE note (id bigint PRIMARY KEY, s text, n bigint)")
+		if env.Database.Kind == sqlfence.Postgres {
+			env.Exec("ALTER TABLE note ADD tags text[]")
+		}
+		for assignment, want := range isRejected[env.Database.Kind] {
+			t.Run(assignment, func(t *testing.T) {
+				m := statementMapping("UPDATE note SET n = coalesce(:n, n), "+assignment+" WHERE id = :id", "id int64", "s text", "n int64")
+				m.NoRow = flush.NoRowDrop
+
+				err := env.WithMappings(m).Sink.CheckMappings(t.Context())
+
+				if want {
+					assert.ErrorContains(t, err, ":s can be NULL")
+				} else {
+					assert.NoError(t, err)
+				}
+			})
+		}
+	})
+}
+
+func TestClockMustNotChangeTheZoneOfATruncation(t *testing.T) {
+	t.Parallel()
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE monthly (id bigint, month date, updated_at timestamptz)")
+		for values, isRejected := range map[string]bool{
+			"date_trunc('month', :at), now()":                                 true,
+			"to_char(:at, 'YYYY-MM-01')::date, CURRENT_TIMESTAMP":             true,
+			"date_trunc('month', :at), NULL":                                  false,
+			"date_trunc('month', (:at AT TIME ZONE 'Asia/Kathmandu')), now()": false,
+			"date_trunc('month', :at::timestamptz), now()":                    false,
+			"date_trunc('month', now()), :at":                                 false,
+		} {
+			t.Run(values, func(t *testing.T) {
+				m := statementMapping("INSERT INTO monthly VALUES (:id, "+values+")", "id int64", "at timestamp")
+
+				err := env.WithMappings(m).Sink.CheckMappings(t.Context())
+
+				if isRejected {
+					assert.ErrorContains(t, err, "(:at AT TIME ZONE 'Asia/Kathmandu')")
+				} else {
+					assert.NoError(t, err)
+				}
+			})
+		}
+	})
+}
+
+func TestTimeWithoutOffsetIsParkedForAColumnWithAZone(t *testing.T) {
+	t.Parallel()
+	into := func(table, zone string) flush.Mapping {
+		return flush.Mapping{
+			Keys: "edit:{id}", Table: table, Write: flush.Upsert,
+			Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "at", Type: flush.Timestamp, Zone: zone}},
+		}
+	}
+	for name, tt := range map[string]struct {
+		mapping flush.Mapping
+		parked  int
+	}{
+		"table":            {mapping: into("seen", ""), parked: 1},
+		"versioned mirror": {mapping: into("versioned", ""), parked: 1},
+		"sql":              {mapping: statementMapping("INSERT INTO seen VALUES (:id, :at)", "id int64", "at timestamp"), parked: 1},
+		"stated zone":      {mapping: into("seen", "UTC")},
+		"text column":      {mapping: into("labeled", "")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			flushtest.ForDatabases(t, []string{"PostgreSQL", "MariaDB"}, func(t *testing.T, env *flushtest.Env) {
+				zoned := "timestamptz"
+				if env.Database.IsMySQL() {
+					zoned = "TIMESTAMP NULL"
+				}
+				env.Exec("CREATE TABLE seen (id bigint PRIMARY KEY, at "+zoned+")",
+					"CREATE TABLE versioned (id bigint PRIMARY KEY, at "+zoned+flushtest.VersionColumn,
+					"CREATE TABLE labeled (id bigint PRIMARY KEY, at text)")
+				env.EditMappings(tt.mapping)
+				env.SetMarked("edit:1", "at", "2027-01-02 09:30:00")
+				env.SetMarked("edit:2", "at", "2027-01-02 09:30:00Z")
+
+				env.PassUntilIdle(env.NewSession())
+
+				parked := env.AllParked()
+				assert.Len(t, parked, tt.parked)
+				for _, p := range parked {
+					assert.Equal(t, p.Key, "edit:1")
+					assert.Contains(t, p.Reason, "zone: UTC")
+				}
+				env.AssertRows("SELECT count(*) FROM (SELECT id FROM seen UNION SELECT id FROM versioned UNION SELECT id FROM labeled) t",
+					fmt.Sprint(2-tt.parked))
+			})
+		})
+	}
+}
