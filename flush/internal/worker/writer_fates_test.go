@@ -435,12 +435,20 @@ var fateCases = []fateCase{
 		},
 	},
 	{
-		name: "no row", feeds: []feed{sqlUpdates},
+		name: "no row", feeds: []feed{sqlUpdates}, noRow: flush.NoRowPark,
 		steps: []fateStep{
 			{do: send(valid(3, 1), valid(1, 2), valid(3, 3)), want: jobState{
 				items: "1=2 2=0", parked: 2, stored: []deadLetter{{valid(3, 1), lacksRowOfSQL}, {valid(3, 3), lacksRowOfSQL}},
 			}},
 			{do: inOrder(exec(insertItem3), retryParked), want: jobState{items: "1=2 2=0 3=13"}},
+		},
+	},
+	{
+		name: "no row still runs the other statements", feeds: []feed{sqlLoggedUpdates}, noRow: flush.NoRowDrop,
+		others: []flush.Mapping{newItems},
+		steps: []fateStep{
+			{do: send(valid(3, 1)), want: jobState{items: "1=0 2=0", log: "3=1", dropped: 1}},
+			{do: send(valid(1, 2)), want: jobState{items: "1=2 2=0", log: "3=1 1=2", dropped: 1}},
 		},
 	},
 	{
@@ -801,11 +809,11 @@ type feed struct {
 	letter  string // a template: how the dead-letter queue identifies the change
 }
 
-// policies returns the no_row settings to test. Custom SQL accepts at most one.
+// policies returns the no_row settings to test. Custom SQL needs one only if it begins with an UPDATE.
 func (f feed) policies(only flush.NoRow) []flush.NoRow {
 	switch {
-	case len(f.mapping.SQL) > 0:
-		return []flush.NoRow{f.mapping.NoRow}
+	case len(f.mapping.SQL) > 0 && !strings.HasPrefix(f.mapping.SQL[0], "UPDATE"):
+		return []flush.NoRow{""}
 	case only != "":
 		return []flush.NoRow{only}
 	default:
@@ -868,12 +876,12 @@ var (
 	})
 
 	sqlUpdates = listFeed("sql update", flush.Mapping{
-		Values: itemValues, NoRow: flush.NoRowPark,
-		SQL: []string{"UPDATE item SET owner = :owner, n = 10 * n + :n WHERE id = :id"},
+		Values: itemValues,
+		SQL:    []string{"UPDATE item SET owner = :owner, n = 10 * n + :n WHERE id = :id"},
 	})
 	sqlLoggedUpdates = listFeed("sql with two statements", flush.Mapping{
-		Values: itemValues, NoRow: flush.NoRowPark,
-		SQL: []string{sqlUpdates.mapping.SQL[0], "INSERT INTO log (id, owner, n) VALUES (:id, :owner, :n)"},
+		Values: itemValues,
+		SQL:    []string{sqlUpdates.mapping.SQL[0], "INSERT INTO log (id, owner, n) VALUES (:id, :owner, :n)"},
 	})
 	sqlUpserts = listFeed("sql upsert", flush.Mapping{
 		Values: itemValues,
