@@ -18,7 +18,9 @@ func (p *plan) checkRequiredSettings() error {
 	errs := []error{p.requireWrite()}
 	for i, c := range p.columns {
 		if !p.localZone.isUTC() && p.storesUTCByDefault(i) {
-			errs = append(errs, askForStoredIn(c.Name, c.Name, p.localZone))
+			at := setting.OfColumn(c.Name, "stored_in")
+			at.IsMissing = true
+			errs = append(errs, at.Wrap(askForStoredIn(fmt.Sprintf("column %q", c.Name), p.localZone)))
 		}
 	}
 	return errors.Join(errs...)
@@ -50,23 +52,21 @@ func (p *plan) storesUTCByDefault(i int) bool {
 	return defaultsToUTC(p.columns[i]) && holdsTimes && !codec.storesInstants
 }
 
-// requireStoredIn asks for the zone of the times that a statement seems to write to a DATETIME. PostgreSQL needs no such
-// check, because it converts a parameter to the application's zone.
+// usesUTCByDefault reports whether the statement has a timestamp parameter for which the mapping names no zone.
+func (s *Statements) usesUTCByDefault(stmt *usersql.Statement) bool {
+	return slices.ContainsFunc(stmt.Params, func(i int) bool { return defaultsToUTC(s.params[i]) })
+}
+
+// requireStoredIn asks for the zone of the times that a statement seems to write to a DATETIME.
 func (b *mysqlBinding) requireStoredIn(ctx context.Context, q Queryer, stmt *usersql.Statement) error {
-	var names []string
-	for i, param := range b.user.params {
-		if defaultsToUTC(param) && slices.Contains(stmt.Params, i) {
-			names = append(names, param.Name)
-		}
-	}
-	if len(names) == 0 || stmt.Has("CONVERT_TZ") {
+	if !b.user.usesUTCByDefault(stmt) || stmt.Has("CONVERT_TZ") {
 		return nil
 	}
-
 	zone, err := b.readZone(ctx, q)
 	if err != nil || zone.isUTC() || utcName.MatchString(zone.name) {
 		return err
 	}
+
 	writtenTables, _ := findTables(stmt)
 	column, err := findUsedColumn(ctx, q, stmt, writtenTables, "datetime")
 	if column == "" {
@@ -75,15 +75,49 @@ func (b *mysqlBinding) requireStoredIn(ctx context.Context, q Queryer, stmt *use
 	if zoneUse, err := b.findSessionZoneUse(ctx, q, stmt); err != nil || zoneUse != "" {
 		return err // StoredIn would shift such a statement's times
 	}
-
-	return errors.Join(lists.Map(names, func(name string) error { return askForStoredIn(name, column, zone) })...)
+	return b.user.askForStoredIn(stmt.Params, zone)
 }
 
-// askForStoredIn returns the error for a mapping's column or parameter that is written to a column without a zone.
-func askForStoredIn(name, column string, zone localZone) error {
-	at := setting.OfColumn(name, "stored_in")
-	at.IsMissing = true
-	return at.Wrap(schemaError{fmt.Errorf("column %q has no time zone, and the database's is %s, so %s needs stored_in: "+
+// requireStoredIn asks for the zone of each parameter of statement i that the server reads as a time without one.
+func (b *postgresBinding) requireStoredIn(ctx context.Context, tx preparer, i int, text string) error {
+	stmt := b.user.parsed[i]
+	if !b.user.usesUTCByDefault(stmt) {
+		return nil
+	}
+	zone, err := b.readZone(ctx, tx)
+	if err != nil || utcName.MatchString(zone.name) {
+		return err
+	}
+
+	text = b.tag.appendTo(text)
+	prepared, err := tx.PrepareContext(ctx, text)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = prepared.Close() }()
+
+	const zonelessPositions = "SELECT p.n - 1 FROM pg_prepared_statements, unnest(parameter_types) WITH ORDINALITY AS p(type, n) " +
+		"WHERE statement = $1::text AND p.type = 'timestamp'::regtype"
+	positions, err := queryColumn[int](ctx, tx, zonelessPositions, text)
+	if err != nil {
+		return err
+	}
+	return b.user.askForStoredIn(lists.Map(positions, func(n int) int { return stmt.Params[n] }), zone)
+}
+
+// askForStoredIn returns an error for each of the given parameters that is a timestamp without a zone.
+func (s *Statements) askForStoredIn(indexes []int, zone localZone) error {
+	var errs []error
+	for i, param := range s.params {
+		if defaultsToUTC(param) && slices.Contains(indexes, i) {
+			errs = append(errs, askForStoredIn("the column for :"+param.Name, zone))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func askForStoredIn(column string, zone localZone) error {
+	return schemaError{fmt.Errorf("%s has no time zone, and the database's is %s, so it needs stored_in: "+
 		"name the application's zone if it stores local times, as in stored_in: Asia/Shanghai, "+
-		"or set stored_in: UTC if it stores UTC", column, zone.name, name)})
+		"or set stored_in: UTC if it stores UTC", column, zone.name)}
 }
