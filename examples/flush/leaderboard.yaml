@@ -14,6 +14,7 @@ mappings:
   - keys: leaderboard   # a fixed key name is polled, so there is no need to mark it as dirty
     source: zset
     each: true          # one row per member; the set is read in pages
+    missing: keep       # a removed player keeps the row
     table: scores
     key:
       player: {type: text, field: member}

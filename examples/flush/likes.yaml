@@ -21,6 +21,7 @@ database: sqlite:app.db
 mappings:
   - keys: liked
     each: {name: "{user_id}::{post_id}"}   # one row per field; no "take", because the application reads this hash
+    missing: keep                          # removing a like sets its status to 0
     table: likes
     key: {user_id: int64, post_id: int64}
     columns:
