@@ -255,6 +255,7 @@ func TestStoredInConvertsTimesToColumnZone(t *testing.T) {
 		m.Table = ""
 		m.Take = true
 		m.Follow = false
+		m.Absent = ""
 		m.Values, m.Columns = m.Columns[:1], nil
 		m.SQL = []string{"UPDATE visit SET wall = :wall WHERE id = :id"}
 		env.EditMappings(m)

@@ -260,7 +260,7 @@ func TestAdviceFitsTheColumn(t *testing.T) {
 
 func TestDefaultNowIsTimeOfConversion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := Mapping{Keys: "{id}", Table: "t", Key: []Column{{Name: "id", Type: Text}}, Columns: []Column{
+		m := Mapping{Keys: "{id}", Absent: AbsentNull, Table: "t", Key: []Column{{Name: "id", Type: Text}}, Columns: []Column{
 			{Name: "given", Type: Date, Default: new(Now)},
 			{Name: "at", Type: "timestamp(s)", Default: new(Now)},
 			{Name: "day", Type: Date, Default: new(Now), Zone: "America/New_York"},
@@ -310,7 +310,7 @@ func TestDescribeDisambiguatesKeyPartAndField(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			m := Mapping{
-				Keys: "p:{id}", Table: "p", Take: tt.take, Key: []Column{{Name: "id", Type: Text}},
+				Keys: "p:{id}", Table: "p", Create: true, Take: tt.take, Key: []Column{{Name: "id", Type: Text}},
 				Columns: []Column{{Name: "other", Field: "id", Type: Text}, {Name: "n", Type: Int64, Overwrite: true}},
 			}
 

@@ -15,6 +15,7 @@ func TestDescribeAllocatesLinearly(t *testing.T) {
 		"one column":      func(m *flush.Mapping, _ string) { m.Table = "t" },
 		"one hash": func(m *flush.Mapping, id string) {
 			m.Keys = "counters"
+			m.Missing = flush.Keep
 			m.Each = &flush.Each{Name: id + ":{id}"}
 		},
 		"constant keys": func(m *flush.Mapping, id string) {

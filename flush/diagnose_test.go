@@ -115,7 +115,7 @@ func TestDiagnoseAndPlanClassifyTheData(t *testing.T) {
 	}
 	sessions := flush.Mapping{Keys: "s:{id}", Follow: true, Missing: flush.Delete, Table: "sessions", Create: true,
 		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64")}
-	fixed := flush.Mapping{Keys: "reports", Source: flush.Sets, Each: &flush.Each{Name: "{id}"}, Table: "reports", Create: true,
+	fixed := flush.Mapping{Keys: "reports", Source: flush.Sets, Each: &flush.Each{Name: "{id}"}, Missing: flush.Keep, Table: "reports", Create: true,
 		Key: flushtest.Columns("id int64")}
 	const orphans = "MSET v:10 1 v:11 1 v:12 1 v:13 1 v:14 1 v:15 1 v:16 1 v:17 1 v:18 1 v:19 1"
 

@@ -84,7 +84,7 @@ func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
+		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Missing: flush.Keep, Table: "score", Create: true,
 		Key:     []flush.Column{{Name: "game", Type: flush.Int64}, {Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "value", Type: flush.Int64}},
 	})
@@ -121,7 +121,7 @@ func TestObserverDrainWaitsForAllPagesOfAKey(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
+		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Missing: flush.Keep, Table: "score", Create: true,
 		Key: flushtest.Columns("game int64", "id int64"), Columns: flushtest.Columns("value int64"),
 	})
 	setAll := func(value int) {
@@ -248,6 +248,7 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 			t.Parallel()
 			m := tt.mapping
 			m.Keys, m.Table = "log:{id}", "log"
+			m.Missing = flush.Keep
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 			env.CreateChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
 			s := env.NewSession()

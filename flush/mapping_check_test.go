@@ -47,13 +47,10 @@ func TestNewRejectsTwoMappingsOfSameColumns(t *testing.T) {
 	assert.ErrorContains(t, err, "Player")
 }
 
-func TestNoRowErrorSaysWhatSQLDoes(t *testing.T) {
+func TestNoRowParkNeedsKeyedUpdate(t *testing.T) {
 	update := sqlQueue("changes", "UPDATE items SET n = n + 1 WHERE id = :id")
 	update.NoRow = flush.NoRowPark
 	assert.NoError(t, update.Check())
-
-	update.NoRow = flush.NoRowDrop
-	assert.ErrorContains(t, update.Check(), "matches no row is discarded anyway, and one that violates a foreign key is parked")
 
 	deletion := sqlQueue("changes", "DELETE FROM items WHERE id = :id")
 	deletion.NoRow = flush.NoRowPark

@@ -2,6 +2,7 @@ package flush
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -50,6 +51,7 @@ func TestOnlyStatedDefaultsKeepTheHashes(t *testing.T) {
 	}{
 		{name: "absent: null", before: totalsMapping("", ""), after: totalsMapping(AbsentNull, "")},
 		{name: "absent: null on a column", before: totalsMapping("", ""), after: totalsMapping("", AbsentNull)},
+		{name: "absent: null in a mirror", before: mirrored(totalsMapping("", "")), after: mirrored(totalsMapping(AbsentNull, ""))},
 		{name: "oldest: left", before: statusQueue(&Each{}), after: statusQueue(&Each{Oldest: Left})},
 
 		{name: "absent: keep", before: totalsMapping("", ""), after: totalsMapping(AbsentKeep, ""), isEdit: true},
@@ -58,8 +60,6 @@ func TestOnlyStatedDefaultsKeepTheHashes(t *testing.T) {
 			before: totalsMapping(AbsentKeep, ""), after: totalsMapping(AbsentKeep, AbsentNull)},
 		{name: "absent: null with take", isEdit: true,
 			before: consumed(totalsMapping("", "")), after: consumed(totalsMapping(AbsentNull, ""))},
-		{name: "absent: null in a plain mirror", isEdit: true,
-			before: mirrored(totalsMapping("", "")), after: mirrored(totalsMapping(AbsentNull, ""))},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -93,4 +93,47 @@ func TestHashesOfEquivalentConfigsAreAliases(t *testing.T) {
 			}
 		})
 	}
+}
+
+// upgradedJob states every default that 0.17 didn't ask for.
+func upgradedJob() []Mapping {
+	id := Column{Name: "id", Type: Int64}
+	return []Mapping{{
+		Keys: "user:{id}", Table: "users", Write: Upsert, Absent: AbsentNull, Key: []Column{id},
+		Columns: []Column{{Name: "name", Type: Text}, {Name: "seen", Type: Timestamp, StoredIn: "UTC"}},
+	}, {
+		Keys: "board", Source: SortedSets, Each: &Each{}, Missing: Keep, Table: "board",
+		Key: []Column{{Name: "member", Type: Text}}, Columns: []Column{{Name: "score", Type: Int64}},
+	}, {
+		Name: "chats", Keys: "messages", Source: Lists, Each: &Each{Value: EachJSON, Oldest: Left}, Take: true, NoRow: NoRowDrop,
+		Values: []Column{id, {Name: "body", Type: Text}}, SQL: []string{"UPDATE chats SET body = :body WHERE id = :id"},
+	}}
+}
+
+// The hashes are those that the binary of 0.17 stored in Redis for the job before its upgrade.
+func TestUpgradedJobKeepsTheHashesOfRelease17(t *testing.T) {
+	t.Parallel()
+	mappings := upgradedJob()
+	var got []string
+	for _, r := range compileMappings(mappings) {
+		got = append(got, r.RowsHash+" "+r.LookupHash)
+	}
+	aliases := hashAliases(mappings)
+
+	const job, users = "9b9da875f7fb", "609d6ad46f6b"
+	assert.Equal(t, hashMappings(mappings...), job)
+	assert.Equal(t, strings.Join(got, ", "), users+" 977af05866b1, e2883fa4b680 bd2a678bf549, 52df2d8ce773 ef1ce4798288")
+	assert.Equal(t, aliases["46063c22f56d"], job, "a worker's report")
+
+	const partlyStated = "the file already had write: upsert and missing: keep"
+	assert.Equal(t, aliases["a842e4c2645a"], job, partlyStated)
+	assert.Equal(t, aliases["d5899786b7bc"], job, partlyStated)
+	assert.Equal(t, aliases["e1fda69243f9"], users, partlyStated)
+}
+
+func TestLargeJobHasFewSpellings(t *testing.T) {
+	t.Parallel()
+	const settings = 6 // write, absent, stored_in, missing, oldest and no_row
+
+	assert.Len(t, spellings(slices.Repeat(upgradedJob(), 20)), 1<<settings)
 }

@@ -1,6 +1,7 @@
 package flush_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -64,7 +65,7 @@ func TestOvertakingIsReported(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			mappings := []flush.Mapping{tt.inserter, sqlQueue("changes", tt.sql, tt.after...), sqlQueue("other", "SELECT :id")}
-			mappings[1].NoRow = tt.noRow
+			mappings[1].NoRow = cmp.Or(tt.noRow, flush.NoRowDrop)
 			descriptions, err := flush.Describe(mappings)
 			require.NoError(t, err)
 

@@ -11,7 +11,7 @@ import (
 
 func recheckedHash(table string) Mapping {
 	return Mapping{
-		Keys: "stats:{site}", Each: &Each{Name: table + ":{id}"}, Follow: true, Recheck: time.Hour, Table: table,
+		Keys: "stats:{site}", Each: &Each{Name: table + ":{id}"}, Follow: true, Recheck: time.Hour, Missing: Keep, Table: table,
 		Key:     []Column{{Name: "site", Type: Int64}, {Name: "id", Type: Int64}},
 		Columns: []Column{{Name: "n", Field: "value", Type: Int64}},
 	}
@@ -105,7 +105,7 @@ func TestRecheckDependsOnMappingsThatDeleteRows(t *testing.T) {
 		return m
 	}
 	custom := func(statement string) Mapping {
-		return Mapping{Name: "other", Keys: "other:{site}", Take: true, Values: key, SQL: []string{statement}}
+		return Mapping{Name: "other", Keys: "other:{site}", Take: true, Values: key, NoRow: NoRowDrop, SQL: []string{statement}}
 	}
 
 	for name, tt := range map[string]struct {

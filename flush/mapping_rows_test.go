@@ -12,7 +12,8 @@ import (
 func hourlyHits() flush.Mapping {
 	return flush.Mapping{
 		Keys: "hits:{id}:{hour}", Source: flush.Strings, Scan: time.Hour, Table: "hits", Create: true,
-		Key: flushtest.Columns("id int64", "hour timestamp"), Columns: flushtest.Columns("n int64"),
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "hour", Type: flush.Timestamp, StoredIn: "UTC"}},
+		Columns: flushtest.Columns("n int64"),
 	}
 }
 

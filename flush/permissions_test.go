@@ -41,7 +41,7 @@ var lockPermissions = strings.Fields(
 func permissionMappings() []flush.Mapping {
 	return append(flushtest.PlayerKeysOfEachType(), flush.Mapping{
 		Keys: "player:{id}:fields", Each: &flush.Each{Name: "{name}"}, Scan: time.Hour, Recheck: time.Hour,
-		Table: "player_fields", Create: true,
+		Missing: flush.Keep, Table: "player_fields", Create: true,
 		Key: flushtest.Columns("id int64", "name text"), Columns: flushtest.Columns("n int64 value"),
 	})
 }

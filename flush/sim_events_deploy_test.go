@@ -80,7 +80,7 @@ func (w *world) addSecondMapping() {
 
 	w.events.mayPause = w.events.mayPause || !second.Take
 	second.Keys = keyPrefix + second.Keys
-	second.Missing, second.ScanDeletes = "", 0
+	second.Missing, second.ScanDeletes = Keep, 0
 	w.deploy(secondMapping, append(slices.Clone(config), second))
 }
 

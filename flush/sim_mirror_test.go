@@ -29,12 +29,12 @@ const maxSetSize = 3
 
 var mirrorMappings = []Mapping{
 	parentHashes: {
-		Keys: "parent:{id}", Source: Hashes, Table: "parent", Missing: Park,
+		Keys: "parent:{id}", Source: Hashes, Absent: AbsentNull, Table: "parent", Missing: Park,
 		Key:     []Column{{Name: "id", Type: Int64}},
 		Columns: []Column{{Name: "name", Type: Text}, {Name: "n", Type: Int64}},
 	},
 	childHashes: {
-		Keys: "child:{id}", Source: Hashes, Table: "child",
+		Keys: "child:{id}", Source: Hashes, Absent: AbsentNull, Table: "child",
 		Key:     []Column{{Name: "id", Type: Int64}},
 		Columns: []Column{{Name: "n", Type: Int64}, {Name: "parent", Type: Int64}},
 	},

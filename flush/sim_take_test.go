@@ -33,7 +33,7 @@ func takeMappings() (views, hits, queue, seen Mapping) {
 	}
 	hits = Mapping{Keys: "hits:{id}", Source: Strings, Take: true, Table: "hits", Key: id, Columns: sum}
 	queue = Mapping{Keys: "queue", Source: Lists, Take: true, Table: "queue", Columns: value}
-	seen = Mapping{Keys: "seen", Each: &Each{Name: "{id}"}, Table: "seen", Key: id, Columns: value}
+	seen = Mapping{Keys: "seen", Each: &Each{Name: "{id}"}, Missing: Keep, Table: "seen", Key: id, Columns: value}
 	return views, hits, queue, seen
 }
 

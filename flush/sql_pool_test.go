@@ -107,6 +107,7 @@ func TestWarningsAboutThePool(t *testing.T) {
 	statement := flush.Mapping{
 		Name: "seen", Keys: "seen", Each: &flush.Each{Name: "{id}"}, Take: true,
 		Values: flushtest.Columns("id int64", "at timestamp value"),
+		NoRow:  flush.NoRowDrop,
 		SQL:    []string{"UPDATE t SET wall = :at WHERE id = :id"},
 	}
 	const localSession = "time_zone=%27%2B08%3A00%27"
@@ -133,18 +134,9 @@ func TestWarningsAboutThePool(t *testing.T) {
 			name: "driver in local time with sql", database: "MariaDB", options: localTimeOptions, mapping: statement,
 			want: "statement 1 receives :at in UTC",
 		},
-		{
-			name: "session in local time", database: "MariaDB", options: localSession, mapping: wallClock,
-			want: "the database's time zone is +08:00",
-		},
 		{name: "driver in UTC", database: "MariaDB", options: "parseTime=true&" + localSession, mapping: wallClock},
 		{name: "everything in UTC", database: "MariaDB", options: utcOptions, mapping: wallClock},
 		{name: "StoredIn", database: "MariaDB", options: localTimeOptions, mapping: storedInUTC},
-		{
-			name: "PostgreSQL in local time", database: "PostgreSQL", options: "timezone=Asia/Tokyo", mapping: wallClock,
-			want: "the database's time zone is Asia/Tokyo: set Column.StoredIn",
-		},
-		{name: "timestamptz", database: "PostgreSQL", options: "timezone=Asia/Tokyo", mapping: instant},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			flushtest.ForDatabases(t, []string{c.database}, func(t *testing.T, env *flushtest.Env) {

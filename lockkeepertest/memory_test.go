@@ -154,7 +154,7 @@ func TestMemoryRunsAListWithAfter(t *testing.T) {
 			{Keys: "orders", Source: flush.Lists, Each: each, Take: true, Table: "orders", Write: flush.Insert, Columns: columns},
 			{
 				Keys: "payments", Source: flush.Lists, Each: each, Take: true, Name: "payments", After: []string{"orders"},
-				Values: columns, SQL: []string{"UPDATE orders SET status = :status WHERE id = :id"},
+				Values: columns, NoRow: flush.NoRowDrop, SQL: []string{"UPDATE orders SET status = :status WHERE id = :id"},
 			},
 		}})
 		require.NoError(t, err)

@@ -68,6 +68,7 @@ func mappings() []flush.Mapping {
 		{
 			Name: "likes", Keys: "likes", Each: &flush.Each{Name: "{id}:{visitor}"}, Take: true,
 			Values: []flush.Column{id, {Name: "visitor", Type: flush.Bytes}, {Name: "n", Field: "value", Type: flush.Int64}},
+			NoRow:  flush.NoRowDrop,
 			SQL:    []string{"UPDATE photos SET likes = likes + :n, last_visitor = :visitor WHERE id = :id"},
 		},
 	}

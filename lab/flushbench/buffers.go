@@ -103,7 +103,7 @@ func (u buffer) mappings() []flush.Mapping {
 			Columns: []flush.Column{{Name: "article", Type: flush.Int64}, {Name: "path", Type: flush.Text}, {Name: "millis", Type: flush.Int64}}}}
 	case hashWithSQL:
 		return []flush.Mapping{{Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Name: "articles",
-			Values: append(id, flush.Column{Name: "views", Field: "value", Type: flush.Int64}), SQL: []string{"UPDATE articles SET views = views + :views WHERE id = :id"}}}
+			Values: append(id, flush.Column{Name: "views", Field: "value", Type: flush.Int64}), NoRow: flush.NoRowDrop, SQL: []string{"UPDATE articles SET views = views + :views WHERE id = :id"}}}
 	case largeStream:
 		return []flush.Mapping{{Keys: "log:{id}", Source: flush.Streams, Scan: time.Hour, Table: "log", Create: true, Key: id,
 			Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "body", Type: flush.Text}}}}

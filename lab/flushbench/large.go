@@ -78,7 +78,7 @@ func boardFigures(measured, reference cells) []string {
 
 func (u buffer) boardMapping() flush.Mapping {
 	m := flush.Mapping{
-		Keys: boardKey, Source: flush.SortedSets, Each: &flush.Each{Name: "{player}"}, Follow: true, Table: "scores", Create: true,
+		Keys: boardKey, Source: flush.SortedSets, Each: &flush.Each{Name: "{player}"}, Follow: true, Missing: flush.Keep, Table: "scores", Create: true,
 		Key:     []flush.Column{{Name: "player", Type: flush.Text}},
 		Columns: []flush.Column{{Name: "points", Field: "score", Type: flush.Int64}},
 	}

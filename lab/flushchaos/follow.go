@@ -29,7 +29,7 @@ func followMappings() []flush.Mapping {
 	name, n := []flush.Column{{Name: "name", Type: flush.Text}}, []flush.Column{{Name: "n", Type: flush.Int64}}
 	mappings := []flush.Mapping{
 		{Keys: "item:{name}", ScanDeletes: 1, Table: "items", Create: true, Key: name, Columns: n},
-		{Keys: "scores:{group}", Each: &flush.Each{Name: "{name}"}, Table: "scores", Create: true, Key: name,
+		{Keys: "scores:{group}", Each: &flush.Each{Name: "{name}"}, Missing: flush.Keep, Table: "scores", Create: true, Key: name,
 			Columns: []flush.Column{{Name: "n", Field: "value", Type: flush.Int64}}},
 		takeMappings()[1],
 	}

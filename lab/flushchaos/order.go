@@ -37,11 +37,11 @@ func ticketMappings() []flush.Mapping {
 	return []flush.Mapping{
 		{
 			Name: "closed", Keys: "{{tickets}}:closed", Source: flush.Lists, Each: &flush.Each{Value: "{id}", Oldest: flush.Left},
-			Take: true, After: after, Values: id, SQL: []string{"UPDATE tickets SET closed = closed + 1 WHERE id = :id"},
+			Take: true, After: after, Values: id, NoRow: flush.NoRowDrop, SQL: []string{"UPDATE tickets SET closed = closed + 1 WHERE id = :id"},
 		},
 		{
 			Name: "rated", Keys: "{{tickets}}:rated", Each: &flush.Each{Name: "{id}"},
-			Take: true, After: after, Values: id, SQL: []string{"UPDATE tickets SET rated = rated + 1 WHERE id = :id"},
+			Take: true, After: after, Values: id, NoRow: flush.NoRowDrop, SQL: []string{"UPDATE tickets SET rated = rated + 1 WHERE id = :id"},
 		},
 		{
 			Table: "tickets", Keys: "{{tickets}}:opened", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},
@@ -50,12 +50,14 @@ func ticketMappings() []flush.Mapping {
 		{
 			Name: "steps", Keys: "{{tickets}}:steps", Source: flush.Lists, Each: &flush.Each{Value: "{id}:{step}", Oldest: flush.Left},
 			Take: true, Values: []flush.Column{id[0], {Name: "step", Type: flush.Int64}},
-			SQL: []string{"UPDATE parcels SET steps = 10 * steps + :step WHERE id = :id"},
+			NoRow: flush.NoRowDrop,
+			SQL:   []string{"UPDATE parcels SET steps = 10 * steps + :step WHERE id = :id"},
 		},
 		{
 			Name: "visits", Keys: "{{tickets}}:visits", Source: flush.Lists, Each: &flush.Each{Value: "{id}:{n}", Oldest: flush.Left},
 			Take: true, Values: []flush.Column{id[0], {Name: "n", Type: flush.Int64}},
-			SQL: []string{"UPDATE parcels SET visits = visits + 1 WHERE id = :id", "INSERT INTO visits (n) VALUES (:n)"},
+			NoRow: flush.NoRowDrop,
+			SQL:   []string{"UPDATE parcels SET visits = visits + 1 WHERE id = :id", "INSERT INTO visits (n) VALUES (:n)"},
 		},
 		{
 			Table: "parcels", Keys: "{{tickets}}:parcels", Source: flush.Lists, Each: &flush.Each{Value: "{id}"},

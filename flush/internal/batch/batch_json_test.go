@@ -123,7 +123,7 @@ func TestJSONOfStreamEntries(t *testing.T) {
 
 func orderLines() flush.Mapping {
 	return flush.Mapping{
-		Keys: "order:{id}", Source: flush.Documents, Each: &flush.Each{Path: "items"}, Follow: true, Table: "line", Create: true,
+		Keys: "order:{id}", Source: flush.Documents, Each: &flush.Each{Path: "items"}, Follow: true, Missing: flush.Keep, Table: "line", Create: true,
 		Key:     flushtest.Columns("id int64", "sku text"),
 		Columns: flushtest.Columns("n int64", "place int64 position", "buyer text $.buyer.name"),
 	}
@@ -196,9 +196,10 @@ func TestElementsOfEachSource(t *testing.T) {
 	} {
 		for _, take := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", take ", take), func(t *testing.T) {
-				columns := flushtest.Columns(c.columns...)
+				columns := flushtest.Overwritten(c.columns...)
 				env := flushtest.NewEnv(t, rdb, flush.Mapping{
-					Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1],
+					Keys: "k", Source: c.source, Each: &c.each, Take: take, Missing: flush.Keep,
+					Table: "line", Create: true, Key: columns[:1],
 					Columns: columns[1:],
 				})
 				env.Do("FLUSHALL")

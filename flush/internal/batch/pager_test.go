@@ -14,7 +14,7 @@ import (
 func TestLargeKeyWritesOnlyChangedEntries(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{
-		Keys: "counts", Each: &flush.Each{Name: "n{id}"}, Table: "counts", Create: true,
+		Keys: "counts", Each: &flush.Each{Name: "n{id}"}, Missing: flush.Keep, Table: "counts", Create: true,
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
 	}
@@ -75,6 +75,7 @@ func TestReturningMemberIsWrittenAgain(t *testing.T) {
 			m.Keys = "likes:{post}"
 			m.Source = flush.Sets
 			m.Each = &flush.Each{}
+			m.Missing = flush.Keep
 			m.Scan = time.Hour
 			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 			env.Exec("CREATE TABLE users (id INTEGER PRIMARY KEY)", "INSERT INTO users VALUES "+tt.users,

@@ -131,7 +131,7 @@ func TestConstantsKeepDeletesApart(t *testing.T) {
 	env.AssertNoDifference()
 
 	other := flushtest.BannedSet()
-	other.Missing = ""
+	other.Missing = flush.Keep
 	env.AssertContains(flush.CheckMappings([]flush.Mapping{listOf("ips"), other}), "a different constant")
 }
 
@@ -202,7 +202,7 @@ func TestDeletesOfEntriesWaitForLockedTable(t *testing.T) {
 func cartNotes() flush.Mapping {
 	m := flushtest.Carts()
 	m.Table = "note"
-	m.Missing = ""
+	m.Missing = flush.Keep
 	m.Each = &flush.Each{Name: "note_{sku}"}
 	return m
 }

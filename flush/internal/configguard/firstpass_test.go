@@ -17,7 +17,7 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 	for _, source := range []flush.Source{flush.Hashes, flush.Documents} {
 		playersWith := func(columns ...string) flush.Mapping {
 			return flush.Mapping{
-				Keys: "player:{id}", Source: source, Follow: true, Table: "player",
+				Keys: "player:{id}", Source: source, Follow: true, Table: "player", Absent: flush.AbsentNull,
 				Key:     flushtest.Columns("id int64"),
 				Columns: flushtest.Columns(columns...),
 			}
@@ -67,7 +67,7 @@ func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 	t.Parallel()
 	playersWith := func(c flush.Column) flush.Mapping {
 		return flush.Mapping{
-			Keys: "player:{id}", Table: "player",
+			Keys: "player:{id}", Table: "player", Absent: flush.AbsentNull,
 			Key:     flushtest.Columns("id int64"),
 			Columns: []flush.Column{{Name: "name", Type: flush.Text}, c},
 		}
@@ -143,7 +143,7 @@ func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 				env.Load(flush.LoadOptions{})
 			case "edit":
 				m := flushtest.BannedSet()
-				m.Missing = ""
+				m.Missing = flush.Keep
 				env.EditMappings(m)
 			default:
 				env.Resume("banned")
@@ -161,7 +161,7 @@ func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 func TestDeletesAreAddedToRunningMapping(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Carts()
-	m.Missing = ""
+	m.Missing = flush.Keep
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	env.Do("HSET", "cart:1", "hat", 1, "cap", 2)
 	env.RunPass()

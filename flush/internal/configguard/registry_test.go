@@ -166,7 +166,7 @@ func TestSecondJobPausesIfItsHashFieldsOverlap(t *testing.T) {
 	}
 	each := func(table string, takes bool, name, part string) flush.Mapping {
 		return flush.Mapping{
-			Keys: "post:{id}", Each: &flush.Each{Name: name}, Take: takes, Table: table, Create: true,
+			Keys: "post:{id}", Each: &flush.Each{Name: name}, Take: takes, Missing: flush.Keep, Table: table, Create: true,
 			Key:     flushtest.Columns("id int64", part),
 			Columns: flushtest.Overwritten("n int64 value"),
 		}

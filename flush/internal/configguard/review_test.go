@@ -20,6 +20,7 @@ func viewsBySQL(expression string) flush.Mapping {
 	return flush.Mapping{
 		Keys: "views:{id}", Source: flush.Strings, Take: true, Name: "post",
 		Values: []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "n", Field: "value", Type: flush.Int64}},
+		NoRow:  flush.NoRowDrop,
 		SQL:    []string{"UPDATE post SET views = " + expression + " WHERE id = :id"},
 	}
 }
@@ -107,6 +108,7 @@ func TestHarmlessEditsPauseNothing(t *testing.T) {
 	updater := flushtest.Players()
 	updater.Keys = "rank:{id}"
 	updater.Write, updater.Create = flush.Update, false
+	updater.Absent = flush.AbsentNull
 
 	for _, mappings := range [][]flush.Mapping{
 		{scanned, renamed},
@@ -206,6 +208,7 @@ func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
 	updates := flushtest.Players()
 	updates.Write = flush.Update
 	updates.Create = false
+	updates.Absent = flush.AbsentNull
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
 	env.EditMappings(updates)
 	env.RunPass()

@@ -32,7 +32,7 @@ func (db *liveDB) parseCall(text string) *dialect.Statements {
 		{Name: "medium", Type: value.Type{Kind: value.Int64}},
 		{Name: "large", Type: value.Type{Kind: value.Int64}},
 		{Name: "price", Type: value.Type{Kind: value.Float64}},
-		{Name: "at", Type: value.Type{Kind: value.Timestamp}},
+		{Name: "at", Type: value.Type{Kind: value.Timestamp}, NamesStoredZone: true},
 		{Name: "j", Type: value.Type{Kind: value.JSON}},
 	})
 	db.requireNoError(err)

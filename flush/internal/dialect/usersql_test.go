@@ -57,7 +57,7 @@ func TestCheckStatementsRejectsUnsupportedSQL(t *testing.T) {
 // sampleParams returns parameters of all types, and a row that begins with the values of first.
 func sampleParams(first ...any) (params []dialect.Column, row []any) {
 	add := func(name string, kind value.Kind, v any) {
-		params = append(params, dialect.Column{Name: name, Type: value.Type{Kind: kind}})
+		params = append(params, dialect.Column{Name: name, Type: value.Type{Kind: kind}, NamesStoredZone: true})
 		row = append(row, v)
 	}
 

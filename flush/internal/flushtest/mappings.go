@@ -126,7 +126,7 @@ const SelectBanned = "SELECT member FROM banned ORDER BY member"
 // Leaderboard writes all members of a sorted set whenever one of them changes.
 func Leaderboard() flush.Mapping {
 	return flush.Mapping{
-		Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{name}"}, Table: "board", Create: true,
+		Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{name}"}, Missing: flush.Keep, Table: "board", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "points", Field: "score", Type: flush.Int64}},
 	}
 }

@@ -72,14 +72,15 @@ func CounterCases() map[string]CounterCase {
 	added.Take = true
 	added.Columns = []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Add}}
 	custom := flush.Mapping{Keys: "n", Each: copied.Each, Take: true, Name: "counts", Values: []flush.Column{id, n},
-		SQL: []string{"UPDATE counts SET n = 10 * n + :n WHERE id = :id"}}
+		NoRow: flush.NoRowDrop,
+		SQL:   []string{"UPDATE counts SET n = 10 * n + :n WHERE id = :id"}}
 	return map[string]CounterCase{"copied": {copied, 7}, "replaced": {replaced, 7}, "added": {added, 12}, "sql": {custom, 57}}
 }
 
 // Visits writes times in the zone Asia/Shanghai to the table of [Env.CreateVisits].
 func Visits() flush.Mapping {
 	now := flush.Now
-	m := flush.Mapping{Keys: "visit:{id}", Follow: true, Table: "visit", Key: Columns("id int64"), Columns: Columns("wall timestamp", "moment timestamp", "made timestamp")}
+	m := flush.Mapping{Keys: "visit:{id}", Follow: true, Table: "visit", Absent: flush.AbsentNull, Key: Columns("id int64"), Columns: Columns("wall timestamp", "moment timestamp", "made timestamp")}
 	for i := range m.Columns {
 		m.Columns[i].StoredIn = "Asia/Shanghai"
 	}

@@ -90,7 +90,7 @@ func writeSources(env *flushtest.Env, turn int64) {
 func TestVerifyIgnoresChangesFlushedBetweenItsRequests(t *testing.T) {
 	t.Parallel()
 	fields := flush.Mapping{
-		Keys: "fields", Each: &flush.Each{}, Table: "field", Create: true,
+		Keys: "fields", Each: &flush.Each{}, Missing: flush.Keep, Table: "field", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "value", Type: flush.Text}},
 	}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)

@@ -187,7 +187,7 @@ func TestLoadRestoresEveryKindOfEntry(t *testing.T) {
 func loadEveryKindOfEntry(t *testing.T, rdb redis.UniversalClient) {
 	mapping := func(key string, source flush.Source, each *flush.Each) flush.Mapping {
 		m := flush.Mapping{
-			Keys: key, Source: source, Each: each, Table: "total", Create: true,
+			Keys: key, Source: source, Each: each, Missing: flush.Keep, Table: "total", Create: true,
 			Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
 			Key:     []flush.Column{{Name: "kind", Type: flush.Text, Default: &key}, {Name: "id", Type: flush.Int64}},
 		}

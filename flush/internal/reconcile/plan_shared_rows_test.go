@@ -12,7 +12,7 @@ func TestPlanIgnoresTheClockOfUnchangedEntries(t *testing.T) {
 	t.Parallel()
 	now := flush.Now
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{player}"}, Table: "scores",
+		Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{player}"}, Missing: flush.Keep, Table: "scores",
 		Key: flushtest.Columns("player text"),
 		Columns: []flush.Column{
 			{Name: "points", Field: "score", Type: flush.Int64},

@@ -135,6 +135,7 @@ func customSQL(name, statement string) flush.Mapping {
 		Name: name, Keys: name, Each: m.Each, Take: true,
 		Key:    m.Key,
 		Values: []flush.Column{{Name: "n", Type: flush.Int64}},
+		NoRow:  flush.NoRowDrop,
 		SQL:    []string{statement},
 	}
 }

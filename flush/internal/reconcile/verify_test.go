@@ -204,7 +204,7 @@ func TestVerifyComparesAndRepairsIndividualEntries(t *testing.T) {
 	}
 	first := flush.Mapping{
 		Keys: "first", Each: &flush.Each{Name: "{at}"}, Table: "first_seen", Create: true, Write: flush.Insert,
-		Key:     []flush.Column{{Name: "at", Type: "timestamp(s)"}},
+		Key:     []flush.Column{{Name: "at", Type: "timestamp(s)", StoredIn: "UTC"}},
 		Columns: []flush.Column{{Name: "who", Type: flush.Text}},
 	}
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {

@@ -266,7 +266,7 @@ func followedCounters() []flush.Mapping {
 			Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
 		},
 		{
-			Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{id}"}, Follow: true, Table: "board",
+			Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{id}"}, Follow: true, Missing: flush.Keep, Table: "board",
 			Create:  true,
 			Key:     id,
 			Columns: []flush.Column{{Name: "points", Field: "score", Type: flush.Int64}},

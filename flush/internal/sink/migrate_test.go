@@ -21,6 +21,7 @@ func TestPrintedMigrationMatchesAppliedSchema(t *testing.T) {
 	other := flushtest.Players()
 	other.Keys, other.Table = "x:{id}", "elsewhere"
 	other.Create = false
+	other.Absent = flush.AbsentNull
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
 	printed := storetest.OpenFile(t, storetest.NewFile(t))
 

@@ -20,7 +20,7 @@ type foreignKeyCase struct {
 func (c foreignKeyCase) assertWrittenAlongsideOrphan(t *testing.T, database storetest.Database) {
 	mappingFor := func(table string, columns ...string) flush.Mapping {
 		return flush.Mapping{
-			Keys: table + ":{id}", Table: table, NoRow: flush.NoRowDrop,
+			Keys: table + ":{id}", Table: table, NoRow: flush.NoRowDrop, Absent: flush.AbsentNull,
 			Key: flushtest.Columns("id int64"), Columns: flushtest.Columns(columns...),
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // A value is never truncated, even if the MariaDB or MySQL session would do so with just a warning.
 func TestOversizedValueParksOnlyItsKey(t *testing.T) {
 	m := flush.Mapping{
-		Keys: "n:{id}", Table: "narrow", Key: []flush.Column{{Name: "id", Type: flush.Int64}},
+		Keys: "n:{id}", Absent: flush.AbsentNull, Table: "narrow", Key: []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{
 			{Name: "name", Type: flush.Text, Field: "n"}, {Name: "level", Type: flush.Int64},
 			{Name: "price", Type: flush.Decimal(10, 2)}, {Name: "city", Type: flush.Text},

@@ -18,7 +18,11 @@ import (
 func TestExistingTablesSupportAllWrites(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	keyedBy := func(typ flush.Type) flush.Mapping { return flushtest.OneColumnMapping("old", typ, "v", flush.Text) }
+	keyedBy := func(typ flush.Type) flush.Mapping {
+		m := flushtest.OneColumnMapping("old", typ, "v", flush.Text)
+		m.Write = flush.Upsert
+		return m
+	}
 	smallIDs := [2]string{"7", "8"}
 	uuids := [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}
 	equalAsFloats := [2]string{"9007199254740993", "9007199254740992"}
@@ -229,6 +233,7 @@ func TestExistingSQLiteTableKeepsTypesAndDefaults(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
+	m.Absent = flush.AbsentNull
 	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), m)
 	storetest.Exec(t, env.DB, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x',
 			score NUMERIC, lockkeeper_version INT)`)
@@ -244,6 +249,7 @@ func TestRowsWithoutVersionAreUpdatedAndDeleted(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
+	m.Absent = flush.AbsentNull
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		storetest.Exec(t, env.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT)`)
 		storetest.Exec(t, env.DB, `INSERT INTO player VALUES (1, 'before', 1), (2, 'before', 2)`)
@@ -262,6 +268,8 @@ func TestAutoIncrementColumnKeepsZero(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
+	m.Absent = flush.AbsentNull
+	m.Write = flush.Upsert
 	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
 		storetest.Exec(t, env.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY AUTO_INCREMENT, name LONGTEXT,
 			score BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0)`)

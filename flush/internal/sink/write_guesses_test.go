@@ -14,7 +14,9 @@ import (
 // flushtest.ForDatabases puts the databases in the time zone +05:45.
 
 func statementMapping(sql string, values ...string) flush.Mapping {
-	return flush.Mapping{Name: "edit", Keys: "edit:{id}", Take: true, Values: flushtest.Columns(values...), SQL: []string{sql}}
+	return flush.Mapping{
+		Name: "edit", Keys: "edit:{id}", Take: true, NoRow: flush.NoRowDrop, Values: flushtest.Columns(values...), SQL: []string{sql},
+	}
 }
 
 // PostgreSQL ignores NULL in GREATEST, in concat and next to an array, but not in other concatenations:

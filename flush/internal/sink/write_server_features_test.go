@@ -199,6 +199,7 @@ func TestMirrorOfSystemVersionedTable(t *testing.T) {
 	t.Parallel()
 	players := flushtest.Players()
 	players.Create = false
+	players.Absent = flush.AbsentNull
 	for _, index := range []string{"PRIMARY KEY", "UNIQUE"} {
 		t.Run("MariaDB/"+index, func(t *testing.T) {
 			env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "MariaDB"), flushtest.StartRedis(t), players)

@@ -40,6 +40,7 @@ func TestPostgresDefaults(t *testing.T) {
 	}
 	database := storetest.Database{Kind: sqlfence.Postgres, URL: server.URL(name)}
 	m := flushtest.OneColumnMapping("old", flush.Text, "größe", flush.Text)
+	m.Absent = flush.AbsentNull
 	m.Columns = append(m.Columns, []flush.Column{
 		{Name: "at", Type: flush.Timestamp}, {Name: "day", Type: flush.Date}, {Name: "span", Type: flush.Text},
 		{Name: "f", Type: flush.Float64}, {Name: "raw", Field: "v", Type: flush.Bytes},
@@ -77,6 +78,7 @@ func TestPostgresDefaults(t *testing.T) {
 // The settings of a session that the caller opened either change no value or are rejected.
 func TestMySQLDefaults(t *testing.T) {
 	m := flushtest.OneColumnMapping("old", flush.Text, "v", flush.Text)
+	m.Absent = flush.AbsentNull
 	m.Columns = append(m.Columns, flush.Column{Name: "at", Type: flush.Timestamp})
 	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
 		u, _ := url.Parse(database.URL)

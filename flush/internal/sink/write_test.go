@@ -72,7 +72,7 @@ func TestRowDecidesWhetherItIsWritten(t *testing.T) {
 	t.Parallel()
 	now := flush.Now
 	id := flushtest.Players().Key
-	clock := flush.Column{Name: "seen", Type: flush.Timestamp, Default: &now}
+	clock := flush.Column{Name: "seen", Type: flush.Timestamp, Default: &now, StoredIn: "UTC"}
 	mirror := flushtest.Players()
 	mirror.Columns = append(mirror.Columns, clock,
 		flush.Column{Name: "doc", Type: flush.JSON}, flush.Column{Name: "share", Type: flush.Float64})
@@ -81,7 +81,7 @@ func TestRowDecidesWhetherItIsWritten(t *testing.T) {
 		Columns: []flush.Column{{Name: "member", Type: flush.Text}, {Name: "score", Type: flush.Int64}},
 	}
 	board := flush.Mapping{
-		Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{id}"}, Table: "board", Create: true,
+		Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{id}"}, Missing: flush.Keep, Table: "board", Create: true,
 		Key: id, Columns: []flush.Column{{Name: "score", Type: flush.Int64}, clock},
 	}
 	best := flush.Mapping{

@@ -244,6 +244,7 @@ func TestTriggerRevivesTheRowOfAKeyThatReturns(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
+	m.Absent = flush.AbsentNull
 	flushtest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
 		storetest.Exec(t, env.DB, "CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, gone int DEFAULT 0)")
 		triggers := `CREATE TRIGGER hide BEFORE DELETE ON player

@@ -64,7 +64,7 @@ func TestLargeKeyIsFullyWrittenIfServerChangesBetweenPages(t *testing.T) {
 			server := redistest.Start(t)
 			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flush.Mapping{
 				Keys: "big", Source: c.source, Each: &flush.Each{Name: "m{id}"}, Scan: time.Hour,
-				Table: "big", Create: true, Key: flushtest.Columns("id int64"),
+				Missing: flush.Keep, Table: "big", Create: true, Key: flushtest.Columns("id int64"),
 			})
 			conn := &interruptedConn{Conn: env.Conn, key: "big", pagesLeft: 1, interrupt: func() { c.interrupt(t, server) }}
 			engine := env.NewEngine(conn, nil)

@@ -222,7 +222,7 @@ func TestInvalidMemberNameIsNoPrimaryKey(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: ".", Oldest: flush.Left}, Take: true, Table: "tag", Create: true,
-		Key: flushtest.Columns("tag text name"), Columns: flushtest.Columns("n int64 value"),
+		Key: flushtest.Columns("tag text name"), Columns: flushtest.Overwritten("n int64 value"),
 	})
 	env.Do("RPUSH", "batches", `{"a\ud83d": 1}`, `{"a\ud83e": 2}`, `{"a": 3}`)
 

@@ -195,6 +195,7 @@ func TestSchemaErrorPausesOnlyItsMapping(t *testing.T) {
 func strictPlayers() flush.Mapping {
 	m := flushtest.Players()
 	m.Create = false
+	m.Absent = flush.AbsentNull
 	m.Columns = append(m.Columns, flush.Column{Name: "level", Type: flush.Int64})
 	return m
 }

@@ -90,7 +90,8 @@ func TestAbandonedSearchForAVisibleRowIsLoggedOnce(t *testing.T) {
 	views.NoRow = flush.NoRowDrop
 	hits := flush.Mapping{
 		Name: "hits", Keys: "hits:{id}", Source: flush.Strings, Take: true, Values: flushtest.Columns("id int64", "n int64"),
-		SQL: []string{"UPDATE public.post SET views = views + :n WHERE id = :id"},
+		NoRow: flush.NoRowDrop,
+		SQL:   []string{"UPDATE public.post SET views = views + :n WHERE id = :id"},
 	}
 	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t), views, hits).CreatePosts()
 	useRole(t, env)

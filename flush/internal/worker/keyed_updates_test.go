@@ -30,7 +30,7 @@ func newTickets() flush.Mapping {
 func ticketQueue(name string, statements ...string) flush.Mapping {
 	return flush.Mapping{
 		Name: name, Keys: name, Source: flush.Lists, Each: &flush.Each{Value: "json", Oldest: flush.Left}, Take: true,
-		Values: flushtest.Columns("id int64", "state text"), SQL: statements,
+		Values: flushtest.Columns("id int64", "state text"), NoRow: flush.NoRowDrop, SQL: statements,
 	}
 }
 

@@ -73,6 +73,7 @@ func TestOwnTablesAreHiddenFromAPublicAPI(t *testing.T) {
 			env.EditMappings(flush.Mapping{
 				Name: "views", Keys: "views:{id}", Source: flush.Strings, Take: true,
 				Values: []flush.Column{{Name: "id", Type: flush.Int64}, {Name: "value", Type: flush.Int64}},
+				NoRow:  flush.NoRowDrop,
 				SQL:    []string{tt.switchRole, "UPDATE post SET views = views + :value WHERE id = :id"},
 			})
 			env.DB.SetMaxOpenConns(1) // SET ROLE applies to one connection

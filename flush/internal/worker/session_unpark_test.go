@@ -12,7 +12,7 @@ func TestEntryIsUnparkedWhenItsCauseIsGone(t *testing.T) {
 	id, n := flushtest.Columns("id int64"), flushtest.Columns("n int64")
 	mappings := []flush.Mapping{
 		{Keys: "whole:{id}", Source: flush.Strings, Follow: true, Table: "whole", Create: true, Key: id, Columns: n},
-		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Table: "fields", Create: true, Key: id, Columns: n},
+		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Missing: flush.Keep, Table: "fields", Create: true, Key: id, Columns: n},
 		{
 			Keys: "members", Source: flush.Sets, Missing: flush.Delete, Table: "members", Create: true,
 			Columns: flushtest.Columns("member int64"),

@@ -290,7 +290,7 @@ func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 			Keys: "saved:{id}", Source: flush.Sets, Follow: true, Table: "saved",
 			Key: id, Columns: flushtest.Columns("post int64 member"),
 		},
-		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Table: "fields", Key: id, Columns: post},
+		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Missing: flush.Keep, Table: "fields", Key: id, Columns: post},
 		{
 			Keys: "log:{id}", Source: flush.Streams, Follow: true, Table: "log",
 			Key: id, Columns: append(flushtest.Columns("entry text id"), post...),
@@ -362,7 +362,7 @@ func TestOrphansInDoubtAreKept(t *testing.T) {
 	other := lateEvents()
 	other.Keys, other.Table = "others", "other"
 	posts := flush.Mapping{
-		Keys: "posts", Source: flush.Sets, Table: "post", Columns: flushtest.Columns("id int64 member"),
+		Keys: "posts", Source: flush.Sets, Missing: flush.Keep, Table: "post", Columns: flushtest.Columns("id int64 member"),
 	}
 	env := flushtest.NewEnv(t, flushtest.StartRedis(t), posts, lateEvents(), other)
 	env.CreateChildren("event (post bigint, n bigint")
@@ -415,7 +415,7 @@ func TestLateParentsLoseNoEntry(t *testing.T) {
 	posts.Take = false
 	newParentJob := func(env *flushtest.Env, scan time.Duration) *flushtest.Env {
 		return env.WithJobName("posts").WithMappings(flush.Mapping{
-			Keys: "posts", Source: flush.Sets, Scan: scan, Table: "post", Columns: flushtest.Columns("id int64 member"),
+			Keys: "posts", Source: flush.Sets, Scan: scan, Missing: flush.Keep, Table: "post", Columns: flushtest.Columns("id int64 member"),
 		})
 	}
 
@@ -485,7 +485,7 @@ func TestOtherForeignKeyViolationsAreParked(t *testing.T) {
 	latest.Keys, latest.Table = "latest", "latest"
 	latest.Write = ""
 	latest.Each.Oldest = flush.Left
-	latest.Key, latest.Columns = flushtest.Columns("id int64"), flushtest.Columns("post int64")
+	latest.Key, latest.Columns = flushtest.Columns("id int64"), flushtest.Overwritten("post int64")
 	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		env.CreateChildren("event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)",
 			"latest (id bigint PRIMARY KEY, post bigint")

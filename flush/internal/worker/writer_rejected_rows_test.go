@@ -220,7 +220,7 @@ func TestRowsWithoutParentsDoNotHoldUpOthers(t *testing.T) {
 	}{
 		"hash": {
 			mapping: flush.Mapping{
-				Keys: "child", Each: &flush.Each{Name: "{name}"}, Table: "child",
+				Keys: "child", Each: &flush.Each{Name: "{name}"}, Missing: flush.Keep, Table: "child",
 				Key: key, Columns: flushtest.Columns("parent int64 value"),
 			},
 			add: "redis.call('HSET', 'child', 'c' .. i, parent)",

@@ -49,7 +49,7 @@ func TestParseReadsFullConfig(t *testing.T) {
 				},
 			},
 			{
-				Keys: "visit:{day}:{user*}", Table: "visit",
+				Keys: "visit:{day}:{user*}", Absent: flush.AbsentNull, Table: "visit",
 				Key: []flush.Column{{Name: "user_id", Type: flush.Text, Field: "user"}, {Name: "day", Type: flush.Date}},
 				Columns: []flush.Column{
 					{Name: "n", Type: flush.Uint64}, {Name: "ratio", Type: flush.Float64},

@@ -104,12 +104,13 @@ func TestParseLocatesFullWidthColon(t *testing.T) {
 interval: 1s
 mappings:
   - keys: "a, b：{id}"
+    absent: null
     table: p
     key: {id: int64}
     columns:
       m: {type: int64}
       n: int64
-  - {keys: "q:{id}", table: q, key: {id: int64}, columns: {n: int64, o: {type: text}}}
+  - {keys: "q:{id}", absent: null, table: q, key: {id: int64}, columns: {n: int64, o: {type: text}}}
 `
 	_, err := Parse([]byte(file), "x")
 	require.NoError(t, err)

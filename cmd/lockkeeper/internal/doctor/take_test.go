@@ -16,7 +16,7 @@ import (
 )
 
 const pagedMappings = `  - {keys: fans, source: set, take: true, table: fan, create: true, each: {name: "{id}"}, key: {id: int64}}
-  - {keys: board, source: zset, table: board, create: true, each: {name: "{id}"}, key: {id: int64}, columns: {score: float64}}
+  - {keys: board, source: zset, missing: keep, table: board, create: true, each: {name: "{id}"}, key: {id: int64}, columns: {score: float64}}
 `
 
 // printedPermissions returns the permissions in the full ACL rule that doctor reports when some are missing.

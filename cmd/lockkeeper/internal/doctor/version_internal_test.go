@@ -40,7 +40,7 @@ func TestFindUnlockableTables(t *testing.T) {
 			db := fakeDatabase{"SELECT 1 FROM `shop`.`event` LIMIT 0 FOR SHARE": tt.err}
 			mappings := []flush.Mapping{{
 				Keys: "events", Source: flush.Streams, Take: true, Table: "shop.event", Write: tt.write,
-				Key: tt.key, Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
+				Key: tt.key, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Overwrite: true}},
 			}}
 			assert.NoError(t, flush.CheckMappings(mappings))
 

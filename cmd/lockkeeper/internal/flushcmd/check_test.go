@@ -39,11 +39,34 @@ func TestEveryCommandReportsConfigErrors(t *testing.T) {
 	clitest.RunCommand(t, cmd).Assert(t, cli.ExitUsage, "", "-:1:1: \"mappings\" is missing")
 }
 
+func TestCheckAsksAllQuestionsInOneRun(t *testing.T) {
+	t.Parallel()
+	database := storetest.NewDatabase(t, "SQLite")
+	storetest.Exec(t, database.Open(t), "CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, n INT)")
+	file := clitest.WriteFile(t, "j.yaml", `job: j
+mappings:
+  - {keys: "user:{id}", table: users, key: {id: int64}, columns: {name: text, n: int64}}
+  - {keys: q, source: list, each: {value: json}, take: true, table: users, write: update, key: {id: int64}, columns: {n: int64}}
+  - {keys: names, each: {name: "{id}"}, table: names, create: true, key: {id: int64}, columns: {name: text}}
+  - {keys: "n:{id}", source: string, take: true, name: n, values: {id: int64, n: int64}, sql: "UPDATE users SET n = :n WHERE id = :id"}
+`)
+	env := []string{cli.EnvDatabase + "=" + database.URL}
+
+	withoutTables := clitest.Call(t.Context(), t, env, "flush", "check", "-f", file)
+	withTables := clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file)
+
+	for _, question := range []string{`"user:{id}": a missing field`, `"q": column "n"`, "oldest: left", "missing: keep", "no_row: park"} {
+		withoutTables.Assert(t, cli.ExitUsage, "", question)
+		withTables.Assert(t, cli.ExitUsage, "", question)
+	}
+	assert.Contains(t, withTables.Stderr, `its mapping users:1: the table generates its key "id"`)
+}
+
 func TestCheckShowsRecheck(t *testing.T) {
 	t.Parallel()
 	file := clitest.WriteFile(t, "board.yaml", `job: j
 mappings:
-  - {keys: board, each: {name: "{id}"}, recheck: 5m, table: scores, key: {id: int64}, columns: {points: int64}}
+  - {keys: board, each: {name: "{id}"}, recheck: 5m, missing: keep, table: scores, key: {id: int64}, columns: {points: int64}}
 `)
 
 	result := clitest.Run(t, "flush", "check", "-f", file)
@@ -185,14 +208,14 @@ func TestStatementsAndPrivilegesAreCheckedBeforeConsuming(t *testing.T) {
 func TestCheckReportsMappingsThatWouldLoseCounts(t *testing.T) {
 	t.Parallel()
 	const table = "table: t, key: {id: int64}, columns: "
-	const sql = "take: true, name: x, sql: 'UPDATE t SET n = n + :n WHERE id = :post_id', values: "
+	const sql = "take: true, name: x, no_row: drop, sql: 'UPDATE t SET n = n + :n WHERE id = :post_id', values: "
 	for _, tt := range []struct {
 		name, settings string
 		code           int
 		want           string // in stderr; if empty, stderr must be empty too
 	}{
 		{name: "counter without merge", settings: "source: string, take: true, " + table + "{n: int64}",
-			code: cli.ExitUsage, want: `j.yaml:2:95: column "n": a consumed number needs merge`},
+			code: cli.ExitUsage, want: `j.yaml:2:95: mapping of "k:{id}": column "n": a consumed number needs merge`},
 		{name: "list without oldest", settings: "source: list, take: true, " + table + "{status: text}",
 			code: cli.ExitUsage, want: "oldest: right"},
 		{name: "totals without absent", settings: "write: update, " + table + "{views: int64, likes: int64}",
@@ -339,7 +362,7 @@ func TestCheckListsGrantsOnSchemasAndSequences(t *testing.T) {
 	}{
 		{name: "serial column", mapping: queue + ", table: log", usageGrants: 1},
 		{name: "another schema", mapping: queue + ", table: App.log", usageGrants: 2},
-		{name: "mapped serial column", mapping: "keys: 'p:{id}', table: log, key: {id: int64}"},
+		{name: "mapped serial column", mapping: "keys: 'p:{id}', table: log, write: upsert, key: {id: int64}"},
 		{name: "only updates", mapping: "keys: 'p:{n}', table: log, write: update, key: {n: int64}"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

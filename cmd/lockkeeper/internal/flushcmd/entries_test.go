@@ -113,7 +113,7 @@ func TestDrainFailsIfNoDataMatchesMapping(t *testing.T) {
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`
   - {keys: "stats:{id}", take: true, table: stats, create: true,
      key: {id: int64}, columns: {hits: {type: int64, merge: add}}}
-  - {keys: seen, each: {name: "user_{id}"}, table: seen, create: true, key: {id: int64}, columns: {value: int64}}
+  - {keys: seen, each: {name: "user_{id}"}, missing: keep, table: seen, create: true, key: {id: int64}, columns: {value: int64}}
 `)
 	for key, unmatchedField := range map[string]string{"views": "article_1", "stats:1": "count", "seen": "1"} {
 		env.Server.Do(t, "HSET", key, unmatchedField, "1")

@@ -19,6 +19,7 @@ mappings:
   - keys: "article:{id}"
     take: true
     table: articles
+    write: upsert
     key: {id: int64}
     columns: {title: {type: text, required: true}, views: {type: int64, merge: add}}
 `
@@ -51,7 +52,7 @@ func TestMistakesGetSafeAdvice(t *testing.T) {
 				want: "unmapped columns: views", unwanted: "did you mean"},
 			{name: "required field", command: "plan", right: "required:", wrong: "field: titel, required:",
 				want: "correct the field", unwanted: "remove required"},
-			{name: "key field", command: "plan", right: "key: {id: int64}",
+			{name: "key field", command: "plan", right: "write: upsert\n    key: {id: int64}",
 				wrong: "write: update\n    key: {id: {type: int64, field: views}}",
 				want:  "check the mapping's table and key", unwanted: "to update"},
 			{name: "setting", command: "check", right: "key:", wrong: "kye:", want: `did you mean "key"?`,

@@ -116,7 +116,7 @@ func TestRetryWarnsOfOverwrites(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`
   - {keys: orders, source: list, each: {value: json, oldest: left}, take: true, table: orders, create: true,
-     key: {id: int64}, columns: {step: int64}}`)
+     key: {id: int64}, columns: {step: {type: int64, merge: replace}}}`)
 	env.Exec("INSERT INTO orders (id, step) VALUES (1, 0)")
 	env.Exec(`CREATE TRIGGER reject BEFORE UPDATE ON orders WHEN new.step = 1
 		BEGIN SELECT RAISE(ABORT, 'rejected'); END`)

@@ -61,8 +61,8 @@ func TestWildcardPlaceholderMatchesColons(t *testing.T) {
 		"key: {id: {type: int64, field: value}}}\n"+
 		`  - {keys: taken, each: {name: "{who*}:{day}"}, take: true, table: taken, `+rest+
 		`  - {keys: taken, each: {name: "eu:{who}:{day}"}, take: true, table: taken_eu, `+rest+
-		`  - {keys: kept, each: {name: "{who*}:{day}"}, table: kept, `+rest+
-		`  - {keys: kept, each: {name: "eu:{who}:{day}"}, table: kept_eu, `+rest)
+		`  - {keys: kept, each: {name: "{who*}:{day}"}, missing: keep, table: kept, `+rest+
+		`  - {keys: kept, each: {name: "eu:{who}:{day}"}, missing: keep, table: kept_eu, `+rest)
 	for _, name := range []string{"::1:mon", "2001:db8::1:mon", "eu:ann:mon"} {
 		env.Server.Do(t, "SET", "hits:"+name, "1")
 		env.Server.Do(t, "HSET", "taken", name, "1")

@@ -45,7 +45,7 @@ func TestCountersAndQueuesAreShownWithoutConfigFile(t *testing.T) {
 func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	t.Parallel()
 	const orders = "  - {keys: orders, source: list, each: {value: json, oldest: left}, take: true, " +
-		"table: orders, create: true, key: {id: int64}, columns: {step: int64}}"
+		"table: orders, create: true, key: {id: int64}, columns: {step: {type: int64, merge: replace}}}"
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(orders)
 	env.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
 	env.Server.Do(t, "HSET", "views", "post_2", "1")

@@ -81,7 +81,7 @@ func TestPageOffersNoLoadThatWouldBeRefused(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "")
 	env.File = clitest.WriteFile(t, "words.yaml", "job: players\ndatabase: sqlite:"+env.Database+`
-mappings: [{keys: words, each: {name: "{word}"}, quoted: true, table: words, create: true, key: {word: text}, columns: {value: text}}]`)
+mappings: [{keys: words, each: {name: "{word}"}, quoted: true, missing: keep, table: words, create: true, key: {word: text}, columns: {value: text}}]`)
 	worker := clitest.Start(t, nil, env.Args("run", "--migrate")...)
 	worker.WaitForLog("term began")
 

@@ -24,4 +24,4 @@ mappings:
     sql: |
       INSERT INTO visit (user_id, note)
       VALUES (:user::bigint, '$HOME ${HOME} $$ a: b #c')
-  - {keys: posts, each: {value: json}, table: posts, key: {id: int64}, columns: {likes: int64}}
+  - {keys: posts, each: {value: json}, missing: keep, table: posts, key: {id: int64}, columns: {likes: int64}}

@@ -31,6 +31,7 @@ mappings:
       seen: timestamp(ms)
       when: {type: timestamp, field: "at"}
   - keys: 'visit:{day}:{user*}'
+    absent: null
     table: visit
     key: {user_id: {type: text, field: user}, day: date}
     columns: {n: uint64, ratio: float64, ok: bool, raw: bytes}
