@@ -155,7 +155,7 @@ func (w *world) checkMergeRule(row *Row) {
 // checkDroppedValues limits how many values a worker drops for lack of a row. It runs after each successful write.
 func (w *world) checkDroppedValues(p *process, rows []Row) {
 	for i := range rows {
-		if origin := rows[i].origin; origin.LacksRow() && origin.TableResult == batch.Dropped {
+		if rows[i].result.Is(batch.Drop, batch.MissingRow) {
 			p.droppedValues++
 		}
 	}

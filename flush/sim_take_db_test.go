@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
@@ -92,8 +93,8 @@ func amountOf(row *Row) int64 {
 	return row.Values[0].(int64)
 }
 
-func originsOf(rows []Row) []batch.Change {
-	return lists.Map(rows, func(r Row) batch.Change { return *r.origin })
+func resultsOf(rows []Row) []batch.Change {
+	return lists.Map(rows, func(r Row) batch.Change { return *r.result })
 }
 
 func (s simSink) takeStore() take.Store { return s }
@@ -186,7 +187,7 @@ const stepsThroughCommit = 2
 // during the commit, the database may still complete it later.
 func (t *simTerm) writeItems(rows []Row, step *dialect.CheckpointStep) error {
 	w, db := t.world, t.db()
-	_, unparked := batch.TakenSources(originsOf(rows))
+	_, unparked := batch.TakenSources(resultsOf(rows))
 	r := &request{proc: t.proc, name: "write", isSQL: true, unparks: len(unparked) > 0}
 	var next itemTables
 	var reordering string
@@ -273,7 +274,7 @@ func (d itemsDetail) String() (text string) {
 
 // markProcessed advances the position and unparks retried entries, like sink.Writer.markProcessed.
 func (w *world) markProcessed(tables *itemTables, rows []Row) error {
-	moves, unparked := batch.TakenSources(originsOf(rows))
+	moves, unparked := batch.TakenSources(resultsOf(rows))
 	for _, move := range moves {
 		if tables.position != move.From && w.bug != noCompareAndSwap && w.bug != noPosition {
 			return dialect.ErrMoved
@@ -303,8 +304,7 @@ func (w *world) applyItems(tables *itemTables, rows []Row) (reordering string, e
 	for i := range rows {
 		row := &rows[i]
 		origin := row.origin
-		origin.ClearResult()
-		if taken := origin.Taken; taken != nil && taken.Retry != nil && taken.Retry.IsDrop && w.takes.mayDrop[taken.ID] {
+		if taken := origin.Taken; origin.Is(batch.Drop, batch.Requested) && w.takes.mayDrop[taken.ID] {
 			w.log(noActor, entryDropped, taken.ID)
 			acct, amount := parseParked(w.db.items.parked[taken.ID])
 			tables.totals[acct] += amount
@@ -320,11 +320,11 @@ func (w *world) applyItems(tables *itemTables, rows []Row) (reordering string, e
 		usesWrongKey := acct.table == "views" && row.Mapping.Key[0].Name == wrongColumn
 		switch hasNoRow := usesWrongKey || (acct == missingRow && !w.db.isLenient); {
 		case hasNoRow && w.bug == dropsWithoutRow && origin.Route.DropsWithoutRow:
-			origin.TableResult = batch.Dropped
+			row.result.Assign(batch.Fate{Action: batch.Drop, Why: batch.MissingRow})
 		case hasNoRow:
-			origin.TableResult = origin.IfMissing
+			retry.Apply(row.result, retry.RowMissing, retry.Facts{})
 		case isLocked(acct):
-			origin.TableResult = batch.Waiting
+			retry.Apply(row.result, retry.RowLocked, retry.Facts{})
 		}
 		reordering = cmp.Or(w.applyItem(tables, row), reordering)
 	}
@@ -335,11 +335,11 @@ func (w *world) applyItems(tables *itemTables, rows []Row) (reordering string, e
 
 func (w *world) applyItem(tables *itemTables, row *Row) (reordering string) {
 	acct, amount := accountOf(row), amountOf(row)
-	switch result := row.origin.TableResult; {
-	case result == batch.Parked:
-	case result == batch.Dropped:
+	switch result := row.result.Fate().Action; {
+	case result == batch.Park:
+	case result == batch.Drop:
 		tables.totals[acct] += amount // the config asks for this, and checkDroppedValues limits it
-	case result == batch.Waiting:
+	case result == batch.Wait:
 		w.log(noActor, rowLocked, acct)
 	case row.Delete:
 		w.log(noActor, "row is deleted", acct)
@@ -362,7 +362,7 @@ func (w *world) applyItem(tables *itemTables, row *Row) (reordering string) {
 }
 
 func (w *world) parkItems(tables *itemTables, rows []Row) {
-	for _, entry := range batch.ParkedEntries(originsOf(rows)) {
+	for _, entry := range batch.ParkedEntries(resultsOf(rows)) {
 		if acct, _ := parseParked(entry); entry.Waits {
 			w.log(noActor, entryWaits, acct)
 		} else {

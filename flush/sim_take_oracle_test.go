@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -88,7 +87,7 @@ func (w *world) checkTakeScript(p *process, call scriptCall) {
 func (w *world) checkItems(p *process, rows []Row, nextSeen map[int64]int64, step *dialect.CheckpointStep) {
 	for i := range rows {
 		row := &rows[i]
-		if !row.origin.IsForTable() || row.origin.TableResult != batch.Written {
+		if !row.result.AltersRow() {
 			continue
 		}
 

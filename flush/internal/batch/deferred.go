@@ -59,10 +59,9 @@ func (b *Batch) deferIfUnfinished(change *Change) {
 		return
 	}
 	switch {
-	case change.TableResult == Waiting:
-		// The transaction skipped the locked row.
+	case change.Is(Wait, SkippedRow):
 		b.DeferLockedChange(change)
-	case change.TableResult == AwaitsInsert:
+	case change.Is(Wait, MissingRow):
 		b.DeferChange(change)
 	case b.holdOn(change) == writeAgain:
 		// An earlier stream entry for this row is deferred. Its retry may undo this write, so repeat it afterward.

@@ -30,19 +30,20 @@ func (m MissingParents) affectsAllRows() bool {
 	return !slices.ContainsFunc(m, func(tables []string) bool { return len(tables) == 0 })
 }
 
-// DropMissingParents drops the table rows whose parent rows are missing.
-func (c *Change) DropMissingParents(missing MissingParents) {
+// KeepRowsWithParents limits the drop of a change to the table rows whose parent rows are missing. If that leaves
+// something to write, the change is undecided again.
+func (c *Change) KeepRowsWithParents(missing MissingParents) {
 	// A change that replaces all rows of its Redis key is written even if it ends up empty, because that write also
 	// deletes the rows of removed elements.
 	writesEmptySet := c.Route.ReplacesSet
 	if missing.affectsAllRows() && !writesEmptySet {
-		c.LacksParent = true
 		return
 	}
 
 	c.Set = missing.RowsWithParents(c.Set)
 	c.WithoutClock = missing.RowsWithParents(c.WithoutClock)
 	c.SomeLackParents = true
+	c.fate = Fate{}
 }
 
 // RowsWithParents returns the table rows that aren't known to lack a parent.

@@ -11,6 +11,13 @@ import (
 // An update of a row that doesn't exist is parked, unless its mapping has the setting "no_row: drop". Dropping loses
 // data, and a mapping that has never found a row probably has the wrong primary key, so its drops are limited.
 
+// An Outlook is what the worker knows, before a write, about the row that an update may not find.
+type Outlook struct {
+	Row            RowProspect
+	IsBehindInsert bool // an earlier change that may insert the row is waiting for a lock
+	MayDrop        bool // see LimitDrops
+}
+
 // A RowProspect says whether a mapping may still insert a missing row that a change needs.
 type RowProspect uint8
 
@@ -31,49 +38,28 @@ func ParkedParentReason(owner string) *rows.BadValue {
 	return &rows.BadValue{Reason: ReasonParkedParent + owner + remedy}
 }
 
-// LimitDrops decides whether updates that find no row are dropped or parked, and stores that in Change.IfMissing. A
-// mapping that has never found a row may drop them only if it has at most allowance(mapping) changes in the batch.
+// LimitDrops sets Outlook.MayDrop. A mapping that has never found a row may drop its updates only if it has at most
+// allowance(mapping) changes in the batch.
 func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
-	b.mayDrop = b.decideDrops(allowance)
-
-	for r, run := range ByRoute(b.Changes) {
-		ifMissing := b.MissingRowOutcome(r)
-		for i := range run {
-			run[i].IfMissing = ifMissing
-		}
-	}
-}
-
-// decideDrops returns which mappings may drop updates in this batch.
-func (b *Batch) decideDrops(allowance func(*route.Route) int) map[*route.Route]bool {
 	changeCounts := make(map[*route.Route]int)
 	for r, run := range ByRoute(b.Changes) {
 		changeCounts[r] += len(run)
 	}
 
-	mayDrop := make(map[*route.Route]bool)
-	for r := range ByRoute(b.Changes) {
-		if r.DropsWithoutRow {
-			mayDrop[r] = b.HasFoundRow(r) || changeCounts[r] <= allowance(r)
-		}
+	for r, run := range ByRoute(b.Changes) {
+		mayDrop := r.DropsWithoutRow && (b.HasFoundRow(r) || changeCounts[r] <= allowance(r))
 		if r.KeyedUpdate != nil {
-			mayDrop[r] = !r.ParksWithoutRow // its statements still run, so this only counts the miss
+			mayDrop = !r.ParksWithoutRow // its statements still run, so this only counts the miss
+		}
+		for i := range run {
+			run[i].Outlook.MayDrop = mayDrop
 		}
 	}
-	return mayDrop
 }
 
 // HasFoundRow reports whether this or an earlier worker has written a row for the mapping.
 func (b *Batch) HasFoundRow(r *route.Route) bool {
 	return r.HasFoundRow.Load() || b.Control.HasFoundRow(r.Name, r.Hash)
-}
-
-// MissingRowOutcome returns the outcome of a mapping's updates that find no row.
-func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
-	if b.mayDrop[r] {
-		return Dropped
-	}
-	return Parked
 }
 
 // NoRowAdvice ends the usual reason for parking an update that found no row.
@@ -91,7 +77,7 @@ func (c *Change) NoRowReason() *rows.BadValue {
 			"or remove no_row to discard such values"
 		return &rows.BadValue{Reason: fmt.Sprintf(format, table.Qualified())}
 	}
-	if c.Route.DropsWithoutRow && c.MissingRow == RowMayBeParked {
+	if c.Route.DropsWithoutRow && c.Outlook.Row == RowMayBeParked {
 		return ParkedParentReason("another mapping for the table " + c.Route.Table.Name)
 	}
 	format := "the table %s has no row with %s: " + NoRowAdvice

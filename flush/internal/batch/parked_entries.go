@@ -6,13 +6,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A consumed entry has left its Redis key, so if it can't be written, its transaction must store it in
-// lockkeeper_parked. The problem is found at one of two times:
-//
-//	When               Example                            IsForTable   Recorded in
-//	before the write   invalid value, paused mapping      false        Taken.Cause
-//	during the write   locked row, no row to update       true         TableResult
-
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored, so compare it
 // with IsReasonWaits.
 const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"
@@ -38,93 +31,51 @@ var missingParentCause = ledger.Cause{
 	Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it",
 }
 
-// Refuse marks a consumed entry as invalid, so that the transaction stores it in lockkeeper_parked instead of its
-// table.
-func (c *Change) Refuse(bad *rows.BadValue) {
-	c.Taken.Cause = &ledger.Cause{Table: c.Route.Name, Column: bad.Column, Reason: bad.Reason}
-}
+var pausedMappingCause = ledger.Cause{Reason: ReasonWaits}
 
-// ParkInDoubt makes the transaction park a consumed entry as in doubt: it may already have been written.
-func (c *Change) ParkInDoubt(isProbablyWritten bool) {
-	c.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
-	if isProbablyWritten {
-		c.Taken.Cause.Code = CodeProbablyWritten
-	}
-}
-
-// AwaitMapping parks a consumed entry until its mapping resumes, so that it doesn't block later staged batches.
-func (c *Change) AwaitMapping() {
-	// An entry that is already parked or dropped keeps that outcome.
-	if c.IsForTable() {
-		c.Refuse(&rows.BadValue{Reason: ReasonWaits})
-	}
-}
-
-// AwaitRow parks a consumed entry until its row is unlocked.
-func (c *Change) AwaitRow() { c.Taken.Cause = &lockedRowCause }
-
-// AwaitParent parks a consumed entry until the next attempt to find its parent row.
-func (c *Change) AwaitParent() { c.Taken.Cause = &missingParentCause }
-
-// AwaitsParent reports whether a consumed entry is stored to wait for its parent row, or for the row that it updates.
-func (c *Change) AwaitsParent() bool {
-	return c.IsConsumed() && c.parkingCause() == &missingParentCause
-}
-
-// parkingCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
-func (c *Change) parkingCause() *ledger.Cause {
-	if !c.IsForTable() {
-		return c.Taken.Cause // nil if the entry is dropped
-	}
-
-	switch c.TableResult {
-	case Waiting: // the row is locked
-		return &lockedRowCause
-	case AwaitsInsert:
-		return &missingParentCause
-	case Parked: // there is no row to update
-		return &ledger.Cause{Reason: c.NoRowReason().Reason}
-	default:
-		return nil
-	}
-}
-
-// MayMerge reports whether the transaction parks the entry, and may merge it into one that is parked for the same
-// reason. For example, all increments of a counter whose row is missing can share one record with their sum.
-func (c *Change) MayMerge() bool {
-	return c.IsConsumed() && c.hasMergeableCause() && CanSumEntries(c.Route)
-}
-
-// hasMergeableCause reports whether a consumed entry is parked because its row is missing or locked, or because the
-// database rejected it.
-func (c *Change) hasMergeableCause() bool {
-	cause := c.parkingCause()
+// storedCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
+func (c *Change) storedCause() *ledger.Cause {
 	switch {
-	case cause == nil: // not parked
-		return false
-	case cause.Code == CodeProbablyWritten:
-		return false
-	case c.Taken.WaitsAlone:
-		// The older record would carry it past the entry that it waits for.
-		return false
-	case c.AwaitsParent():
-		// The attempts to find a parent are limited, and the entry would inherit the count of the older one.
-		return false
-	case c.IsForTable(): // the write found the row missing or locked
-		return true
-	case cause.Code != "": // the database's error code, or CodeBusy for a locked row
-		return true
-	default: // such as an invalid value or a paused mapping
+	case c.fate.Action != Wait:
+		return c.fate.Cause
+	case c.WaitsForInsert():
+		return &missingParentCause
+	case c.fate.Why == PausedMapping:
+		return &pausedMappingCause
+	default:
+		return &lockedRowCause
+	}
+}
+
+// MayMerge reports whether the transaction stores the entry in lockkeeper_parked, and may merge it into one that is there
+// for the same reason. For example, all increments of a counter whose row is missing can share one record with their sum.
+func (c *Change) MayMerge() bool {
+	return c.IsConsumed() && c.hasMergeableFate() && CanSumEntries(c.Route)
+}
+
+func (c *Change) hasMergeableFate() bool {
+	switch c.fate.Action {
+	case Wait:
+		// With BehindEntry, the older record would carry it past the entry that it waits for. The attempts to find a
+		// missing row are limited, and the entry would inherit the count of the older one.
+		return c.fate.Why == SkippedRow || c.fate.Why == LockedRow
+	case Park:
+		hasErrorCode := c.fate.Cause.Code != "" && c.fate.Why != InDoubt
+		return hasErrorCode || c.fate.Why == MissingRow
+	default:
 		return false
 	}
 }
 
-// ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't parked.
+// MergeInto records that sum is stored in place of the entry.
+func (c *Change) MergeInto(sum *dialect.ParkedEntry) { c.fate.Sum = sum }
+
+// ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't stored there.
 func (c *Change) ParkedEntry() (dialect.ParkedEntry, bool) {
-	if c.Taken.isMerged() {
-		return *c.Taken.MergedRecord, true
+	if c.fate.Sum != nil {
+		return *c.fate.Sum, true
 	}
-	cause := c.parkingCause()
+	cause := c.storedCause()
 	if cause == nil {
 		return dialect.ParkedEntry{}, false
 	}
@@ -138,7 +89,7 @@ func (c *Change) ParkedEntry() (dialect.ParkedEntry, bool) {
 		Column:  cause.Column,
 		Reason:  cause.Reason,
 		Code:    cause.Code,
-		Waits:   c.Outcome() == Waiting,
+		Waits:   c.fate.Action == Wait,
 	}, true
 }
 
@@ -152,12 +103,11 @@ func ParkedEntries(changes []Change) (entries []dialect.ParkedEntry) {
 		}
 
 		// Merged entries share a record, which must be stored only once.
-		if change.Taken.isMerged() {
-			shared := change.Taken.MergedRecord
-			if added[shared] {
+		if sum := change.fate.Sum; sum != nil {
+			if added[sum] {
 				continue
 			}
-			added[shared] = true
+			added[sum] = true
 		}
 
 		if entry, ok := change.ParkedEntry(); ok {

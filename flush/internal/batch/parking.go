@@ -60,6 +60,14 @@ func (c *Change) Parking(bad *rows.BadValue) Parking {
 	return p
 }
 
+// Parked returns the record for a dirty key's change whose fate is Park.
+func (c *Change) Parked() Parking {
+	cause := c.fate.Cause
+	p := c.Parking(&rows.BadValue{Column: cause.Column, Reason: cause.Reason})
+	p.Code = cause.Code
+	return p
+}
+
 // determinesSurplusRows reports whether the change writes a whole Redis key whose surplus rows are deleted. Those are
 // the stored rows that the key's value doesn't yield, so while that value is parked, none of them can be deleted.
 func (c *Change) determinesSurplusRows() bool {

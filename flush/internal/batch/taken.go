@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
 // An entry of a take mapping is always in exactly one place: its Redis key, a staged batch in Redis, or the database,
@@ -25,38 +24,9 @@ type Taken struct {
 	// CountedAt is when the entry was counted as part of a backlog in Redis. It is nil if unknown or not needed.
 	CountedAt *time.Time
 
-	Retry *Retry // set if the entry comes from lockkeeper_parked rather than a staged batch
-
-	Cause *ledger.Cause // why the entry is parked instead of written, or nil
-
-	// RetriesWhileParked makes the worker try a parked entry again. It is set if the cause may be temporary, and the
-	// order of the mapping's entries doesn't matter.
-	RetriesWhileParked bool
-
-	// WaitsAlone means that a waiting entry holds up the newer ones for its Change.SharedRows. Those include its list
-	// or stream only with Change.WaitsWithList.
-	WaitsAlone bool
-
-	// MergedRecord is the parked record that includes this entry, if the mapping's entries can be merged (CanSumEntries). For
-	// example, the increments 2 and 3 of one counter share a record with the value 5.
-	MergedRecord *dialect.ParkedEntry
+	IsRetry    bool // the entry comes from lockkeeper_parked rather than a staged batch
+	WasWaiting bool // it was stored there as waiting for an automatic retry
 }
-
-// A Retry describes the record in lockkeeper_parked that an entry was read from.
-type Retry struct {
-	IsDrop     bool // an operator asked to drop the entry instead of writing it
-	WasWaiting bool // the record was stored as waiting for an automatic retry
-}
-
-// mustPark reports whether the entry goes to lockkeeper_parked instead of its table.
-func (t *Taken) mustPark() bool { return t.Cause != nil }
-
-// isDropRequested reports whether an operator has asked to drop the entry.
-func (t *Taken) isDropRequested() bool { return t.isRetry() && t.Retry.IsDrop }
-
-func (t *Taken) isRetry() bool { return t.Retry != nil }
-
-func (t *Taken) isMerged() bool { return t.MergedRecord != nil }
 
 // TakenSources returns the bookkeeping that must commit together with the consumed entries among changes: the
 // checkpoints to advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
@@ -71,7 +41,7 @@ func checkpointMoves(changes []Change) []dialect.Move {
 	for i := range changes {
 		// The checkpoint already moved past a retried entry when that entry was parked.
 		taken := changes[i].Taken
-		if taken == nil || taken.isRetry() {
+		if taken == nil || taken.IsRetry {
 			continue
 		}
 
@@ -99,7 +69,7 @@ func checkpointMoves(changes []Change) []dialect.Move {
 func retriedIDs(changes []Change) []int64 {
 	var ids []int64
 	for i := range changes {
-		if taken := changes[i].Taken; taken != nil && taken.isRetry() {
+		if taken := changes[i].Taken; taken != nil && taken.IsRetry {
 			ids = append(ids, taken.ID)
 		}
 	}

@@ -6,14 +6,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
-// Admit postpones the changes that must wait, and returns the work of the next transaction: the other changes, and any
-// postponed entries that it has to store in lockkeeper_parked. If a transaction rolls back, its changes pass through
-// Admit again.
+// Admit returns the work of the next transaction: the changes that needn't wait, and any waiting entries that it has to
+// store in lockkeeper_parked. If a transaction rolls back, its changes pass through Admit again.
 //
-// Suppose that entry 1 sets user 7's name, and waits because the row is locked. Entry 2 for the same user is then
-// postponed too, unless entry 1 is in the same transaction. Other users are unaffected.
+// Suppose that entry 1 sets user 7's name, and waits because the row is locked. Entry 2 for the same user then waits
+// too, unless entry 1 is in the same transaction. Other users are unaffected.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
-	l.order.addPostponed(changes)
+	l.order.addUnstored(changes)
+	inserts := make(insertCache)
+	for i := range changes {
+		changes[i].Outlook.IsBehindInsert = l.followsWaitingInsert(&changes[i], inserts, now)
+	}
 	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
 	if nothingWaits {
 		return changes
@@ -22,22 +25,10 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 	forTx := make([]batch.Change, 0, len(changes))
 	resolved := make(resolvedEntries)
 	admitted := make(map[int64]bool) // the entries of l.order that the transaction writes, parks or drops
-	inserts := make(insertCache)
 	for i := range changes {
 		change := &changes[i]
-
-		// After a rollback, IfMissing may still be Waiting from the previous call. Restore the default.
-		change.IfMissing = b.MissingRowOutcome(change.Route)
-
-		mustWait := l.mustWait(b, change, resolved, now)
-		keepsPlaceInList := mustWait && !change.Route.NamesOneRow() && !change.WaitsWithList()
-		if !keepsPlaceInList && change.IsForTable() && l.order.oldestAhead(change, admitted) != 0 {
-			change.Taken.WaitsAlone = true
-			mustWait = true
-		}
-		if mustWait {
-			if mustStore := l.Postpone(b, plan, change, now); mustStore {
-				// Postpone has redirected the change from its table to lockkeeper_parked.
+		if event, mustWait := l.findObstacle(b, change, resolved, admitted, now); mustWait {
+			if needsTx := l.Settle(b, plan, change, event, Facts{}, now); needsTx {
 				forTx = append(forTx, *change)
 			}
 			continue
@@ -47,26 +38,32 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		if l.order.has(change) && !staysAhead(change) {
 			admitted[change.Taken.ID] = true
 		}
-		if l.followsWaitingInsert(change, inserts, now) {
-			// An earlier change may yet insert the row, so the update waits if it finds none.
-			change.IfMissing = batch.Waiting
-		}
 		forTx = append(forTx, *change)
 	}
 	return forTx
 }
 
+// findObstacle returns why the next transaction must not write a change, if that is so.
+func (l *WaitList) findObstacle(
+	b *batch.Batch, change *batch.Change, resolved resolvedEntries, admitted map[int64]bool, now time.Time,
+) (event Event, mustWait bool) {
+	if !change.IsForTable() {
+		return 0, false // it can't overtake a write
+	}
+	isBlocked := l.isBlocked(b, change, resolved, now)
+	keepsPlaceInList := isBlocked && !change.Route.NamesOneRow() && !change.WaitsWithList()
+	if !keepsPlaceInList && l.order.oldestAhead(change, admitted) != 0 {
+		return WouldOvertake, true
+	}
+	return RowBlocked, isBlocked
+}
+
 // resolvedEntries counts how many of each row's waiting entries the next transaction writes, parks or drops. They are
-// admitted oldest first: if entries 4, 6 and 9 wait for a row and its count is 2, only entry 9 still holds up others.
+// admitted oldest first: if entries 4, 6 and 9 wait for a row and its count is 2, others only wait behind entry 9.
 type resolvedEntries map[*waitingRow]int
 
-// mustWait reports whether the next transaction must not write a change, because its retry isn't due or it would
-// overtake an older entry.
-func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, resolved resolvedEntries, now time.Time) bool {
-	if !change.IsForTable() {
-		// The change is being parked or dropped, so it can't overtake a write.
-		return false
-	}
+// isBlocked reports whether a change's table is locked, its retry isn't due, or an older entry for its target is waiting.
+func (l *WaitList) isBlocked(b *batch.Batch, change *batch.Change, resolved resolvedEntries, now time.Time) bool {
 	olderStreamEntryWaitsForRow := b.IsBehindLockedEntry(change)
 	if olderStreamEntryWaitsForRow || l.IsTableLocked(change.Route, now) {
 		return true
@@ -74,13 +71,13 @@ func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, resolved resol
 
 	if change.IsConsumed() {
 		// The Queue times the retries of consumed entries, so only their order matters here.
-		return l.wouldOvertake(change, resolved)
+		return l.hasOlderEntry(change, resolved)
 	}
 	return !l.isDue(change, now)
 }
 
-// wouldOvertake reports whether an older entry for the same row is still waiting, apart from the resolved ones.
-func (l *WaitList) wouldOvertake(change *batch.Change, resolved resolvedEntries) bool {
+// hasOlderEntry reports whether an older entry for the same row is still waiting, apart from the resolved ones.
+func (l *WaitList) hasOlderEntry(change *batch.Change, resolved resolvedEntries) bool {
 	row := l.find(change)
 	if row == nil {
 		return false
@@ -107,47 +104,11 @@ func (l *WaitList) isDue(change *batch.Change, now time.Time) bool {
 
 // countIfResolved counts an admitted change if it is a waiting entry that the transaction writes, parks or drops.
 func (l *WaitList) countIfResolved(change *batch.Change, resolved resolvedEntries) {
-	// An entry that was postponed before this call is only being stored, so it still holds up newer ones.
-	if !change.IsConsumed() || isPostponed(change) {
+	// An entry that already waits is only being stored, so newer ones must still wait behind it.
+	if !change.IsConsumed() || change.Fate().Action == batch.Wait {
 		return
 	}
 	if row, ok := l.byEntry[change.Taken.ID]; ok {
 		resolved[row]++
-	}
-}
-
-// Postpone leaves a change for a later batch without counting an attempt. If it is a consumed entry that isn't stored
-// as backlog yet, Postpone redirects it to lockkeeper_parked, and the caller must pass it to a transaction.
-func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, now time.Time) (mustStore bool) {
-	if !change.IsConsumed() {
-		l.keepDirty(b, change, now)
-		return false
-	}
-
-	entry := plan.entryOf(change)
-	isStoredAsBacklog := entry.Reason.IsBacklog()
-	if !isStoredAsBacklog {
-		// Have the transaction store the entry as waiting for a locked row, instead of writing it.
-		change.AwaitRow()
-		l.order.add(change.Taken.ID, change)
-		return true
-	}
-
-	// A rollback undid any merge of this increment into an older record, so the entry waits under its own ID.
-	change.Taken.MergedRecord = nil
-
-	// The entry's record already says that it waits, so only the state in memory changes: newer entries for the row
-	// line up behind it, and its retry is added to the plan.
-	l.enqueue(change)
-	l.schedule(plan, change, entry, now)
-	return false
-}
-
-// keepDirty postpones a dirty key's change. Its value is still in Redis, so the key only has to stay dirty.
-func (l *WaitList) keepDirty(b *batch.Batch, change *batch.Change, now time.Time) {
-	if l.isRowWaiting(change) || l.IsTableLocked(change.Route, now) {
-		b.DeferLockedChange(change)
-	} else {
-		b.DeferChange(change)
 	}
 }

@@ -10,10 +10,10 @@ import (
 )
 
 // Otherwise, the checkpoint would move past an entry that is stored nowhere.
-func TestPostponedEntryIsStoredOnce(t *testing.T) {
+func TestWaitingEntryIsStoredOnce(t *testing.T) {
 	f := newFixture()
 	older := f.consumedRow(1)
-	older.AwaitRow()
+	block(older)
 	f.park(older)
 
 	forTx := f.list.Admit(f.batch, &f.plan, []batch.Change{*f.consumedRow(2)}, f.now)
@@ -26,7 +26,7 @@ func TestPostponedEntryIsStoredOnce(t *testing.T) {
 	assert.SliceEqual(t, f.nextBatch(retry.MinDelay), []int64{entryID(2)})
 }
 
-func TestPostponedKeyStaysDirty(t *testing.T) {
+func TestWaitingKeyStaysDirty(t *testing.T) {
 	for name, isLocked := range map[string]bool{"locked row": true, "rejected row": false} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture()
@@ -35,7 +35,7 @@ func TestPostponedKeyStaysDirty(t *testing.T) {
 				f.list.RecordLocked(change, retry.Conflict{}, f.now)
 			}
 
-			mustStore := f.list.Postpone(f.batch, &f.plan, change, f.now)
+			mustStore := f.settle(change, retry.RowBlocked, batch.RowIsGone)
 
 			_, staysDirty := f.batch.Waiting[change.Mark.Key]
 			assert.True(t, staysDirty)

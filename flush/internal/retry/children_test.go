@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
@@ -15,7 +16,7 @@ func TestDirtyChildIsUntriedFromItsReadUntilItsAttempt(t *testing.T) {
 	child := f.dirtyRow(1)
 	f.plan.ReadAt = start
 	f.list.RecordChild(&f.plan, child, "7")
-	f.list.CountRejection(child, start)
+	f.waitsAfter(child, retry.WriteRejected, batch.RowIsGone)
 	retriesBegan := start.Add(time.Second)
 	f.plan.ReadAt = retriesBegan.Add(time.Second)
 
@@ -68,7 +69,7 @@ func TestCountWaitingSelectsByMappingAndID(t *testing.T) {
 			f := newFixture()
 			f.plan.ReadAt = start
 			change := f.consumedRow(1)
-			change.AwaitParent()
+			loseParent(change)
 			f.park(change)
 			f.nextBatch(0)
 

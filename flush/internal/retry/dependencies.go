@@ -85,9 +85,7 @@ func (l *WaitList) RecordRejectedCommit(changes []batch.Change, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range changes {
 		change := &changes[i]
-		// A transaction leaves a change waiting if its row is either locked or not inserted yet.
-		wasLocked := change.TableResult == batch.Waiting && !awaitsInsert(change)
-		if wasLocked {
+		if wasLocked := change.Is(batch.Wait, batch.SkippedRow) && !change.Outlook.IsBehindInsert; wasLocked {
 			// The delay normally grows with the number of waiting rows. Here, the row gets only the minimum.
 			const noDelayPerRow = 0
 			l.countConflict(change, noDelayPerRow, now)
@@ -117,11 +115,8 @@ type insertCache map[*route.Route]*waitingRow
 
 // followsWaitingInsert reports whether change is an update whose row may yet be inserted by an earlier change.
 func (l *WaitList) followsWaitingInsert(change *batch.Change, cache insertCache, now time.Time) bool {
-	if !onlyUpdates(change.Route) || len(l.failed) == 0 {
+	if len(l.failed) == 0 || !change.IsForTable() || !onlyUpdates(change.Route) {
 		return false
-	}
-	if !change.IsForTable() {
-		return false // the change is parked or dropped without being sent to its table
 	}
 
 	insert, isCached := cache[change.Route]
@@ -139,9 +134,6 @@ func (l *WaitList) oldestInsertInto(table string, now time.Time) *waitingRow {
 }
 
 func onlyUpdates(r *route.Route) bool { return r.Table.Write == dialect.Update }
-
-// awaitsInsert reports whether Admit found that an earlier change may yet insert the row that change updates.
-func awaitsInsert(change *batch.Change) bool { return change.IfMissing == batch.Waiting }
 
 // mayWriteTo reports whether a mapping may write to a table. User code can write to any table.
 func mayWriteTo(r *route.Route, table string) bool {

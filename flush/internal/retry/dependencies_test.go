@@ -66,14 +66,14 @@ func TestUpdateWaitsOnlyIfALockedChangeMayInsertItsRow(t *testing.T) {
 		locked dialect.Table
 		sql    []string
 		delay  time.Duration
-		want   batch.Outcome
+		want   bool
 	}{
-		"upsert":                 {locked: dialect.Table{Name: "orders"}, want: batch.Waiting},
-		"table name in capitals": {locked: dialect.Table{Name: "ORDERS"}, want: batch.Waiting},
-		"custom SQL":             {sql: []string{"CALL add_order(:id)"}, want: batch.Waiting},
-		"update":                 {locked: dialect.Table{Name: "orders", Write: dialect.Update}, want: batch.Parked},
-		"another table":          {locked: dialect.Table{Name: "users"}, want: batch.Parked},
-		"abandoned upsert":       {locked: dialect.Table{Name: "orders"}, delay: time.Hour, want: batch.Parked},
+		"upsert":                 {locked: dialect.Table{Name: "orders"}, want: true},
+		"table name in capitals": {locked: dialect.Table{Name: "ORDERS"}, want: true},
+		"custom SQL":             {sql: []string{"CALL add_order(:id)"}, want: true},
+		"update":                 {locked: dialect.Table{Name: "orders", Write: dialect.Update}},
+		"another table":          {locked: dialect.Table{Name: "users"}},
+		"abandoned upsert":       {locked: dialect.Table{Name: "orders"}, delay: time.Hour},
 	}
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -86,7 +86,7 @@ func TestUpdateWaitsOnlyIfALockedChangeMayInsertItsRow(t *testing.T) {
 			forTx := f.list.Admit(f.batch, &f.plan, []batch.Change{*f.dirtyRow(1)}, f.now.Add(tc.delay))
 
 			require.Len(t, forTx, 1)
-			assert.Equal(t, forTx[0].IfMissing, tc.want)
+			assert.Equal(t, forTx[0].Outlook.IsBehindInsert, tc.want)
 		})
 	}
 }

@@ -77,7 +77,31 @@ func (f *fixture) admit(changes ...batch.Change) (written int) {
 	return written
 }
 
+// settle reports an event that keeps a change from being written. A missing parent has the given prospect.
+func (f *fixture) settle(change *batch.Change, event retry.Event, parent batch.RowProspect) (needsTx bool) {
+	facts := retry.Facts{Bad: &rows.BadValue{Reason: "rejected"}, Parent: parent, MayDrop: true, RedisTime: f.now}
+	return f.list.Settle(f.batch, &f.plan, change, event, facts, f.now)
+}
+
+// waitsAfter settles a copy of a change, and reports whether it gets another attempt.
+func (f *fixture) waitsAfter(change *batch.Change, event retry.Event, parent batch.RowProspect) bool {
+	attempt := *change
+	f.settle(&attempt, event, parent)
+	return attempt.Fate().Action == batch.Wait
+}
+
+func (f *fixture) expectParent(change *batch.Change) {
+	f.settle(change, retry.ParentMissing, batch.RowMayArrive)
+}
+
 func reject(change *batch.Change) {
-	change.Refuse(&rows.BadValue{Reason: "rejected"})
-	retry.AllowWhileParked(change)
+	retry.Apply(change, retry.WriteRejected, retry.Facts{Bad: &rows.BadValue{Reason: "rejected"}})
+}
+
+func block(change *batch.Change) { retry.Apply(change, retry.RowBlocked, retry.Facts{}) }
+
+func pause(change *batch.Change) { retry.Apply(change, retry.MappingPaused, retry.Facts{}) }
+
+func loseParent(change *batch.Change) {
+	retry.Apply(change, retry.ParentMissing, retry.Facts{Parent: batch.RowMayArrive})
 }

@@ -141,7 +141,5 @@ func canSplitOff(change *batch.Change) bool {
 
 	// New entries come from a staged batch in Redis. They advance a checkpoint, so they must commit in order.
 	// A retried entry may be written later, unless it is being parked or dropped and so doesn't touch the row at all.
-	isFromStagedBatch := change.Taken.Retry == nil
-	touchesRow := change.IsForTable()
-	return !isFromStagedBatch && touchesRow
+	return change.Taken.IsRetry && change.IsForTable()
 }

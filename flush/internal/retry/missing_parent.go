@@ -5,56 +5,29 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A child can reach the database before its parent, for example an order before its user. The order waits for as long
-// as a mapping may still insert the user. It also gets a minimum number of attempts, for a user that the application
-// inserts itself.
-
-const (
-	// maxWaitsBeforeParking allows for a chain of parents in one batch, such as a user, an order and an order line.
-	// Each attempt writes one more level of the chain.
-	maxWaitsBeforeParking = 3
-
-	// An entry that is older than ParentWait is dropped after this many waits. Retries are throttled, so using up
-	// MaxAttempts could take much longer.
-	maxWaitsOfOldEntry = 3
-)
-
-// TryWaitForParent reports whether a change with a missing parent gets another attempt. It counts a dirty key's failed
-// attempt. A consumed entry's attempt is counted later, when its retry is scheduled.
-func (l *WaitList) TryWaitForParent(
-	plan *Plan, change *batch.Change, parent batch.RowProspect, now, redisNow time.Time,
-) bool {
-	mayArrive := parent == batch.RowMayArrive
-	switch {
-	case !change.IsConsumed() && mayArrive:
-		// Don't back off, because the change is probably valid. A long wait must not use up the attempts that do back
-		// off, which cover a parent that the application inserts. With no_row: drop, none do, so one is enough.
-		limit := attempts(maxWaitsBeforeParking)
-		if change.Route.DropsMissingParents {
-			limit = MaxAttempts - 1
-		}
-		rejected := l.findOrAddRejected(change.ParkedName())
-		if rejected.attempts < limit {
-			rejected.attempts++
-		}
-		rejected.triedAt = now
-		return true
-	case !change.IsConsumed():
-		return l.CountRejection(change, now)
-	case mayArrive:
+// expectParent records a failed attempt of a change whose parent a mapping may still insert.
+func (l *WaitList) expectParent(plan *Plan, change *batch.Change, now time.Time) {
+	if change.IsConsumed() {
 		if plan.expecting == nil {
 			plan.expecting = make(map[int64]bool)
 		}
 		plan.expecting[change.Taken.ID] = true
-		return true
-	case change.Route.DropsMissingParents:
-		return plan.waitsBeforeDropping(change, redisNow)
-	default:
-		return plan.waitsBeforeParking(change)
+		return
 	}
+
+	// Don't back off, because the change is probably valid. A long wait must not use up the attempts that do back
+	// off, which cover a parent that the application inserts. With no_row: drop, none do, so one is enough.
+	limit := attempts(maxWaitsBeforeParking)
+	if change.Route.DropsMissingParents {
+		limit = MaxAttempts - 1
+	}
+	rejected := l.findOrAddRejected(change.ParkedName())
+	if rejected.attempts < limit {
+		rejected.attempts++
+	}
+	rejected.triedAt = now
 }
 
 // GrantGrace records that a consumed entry is expected to wait until end, by the Redis clock, so that only the time
@@ -87,70 +60,6 @@ func (p *Plan) StaysParked(change *batch.Change) bool {
 	return reason == Rejected || reason == Requested
 }
 
-// waitsBeforeParking gives a consumed entry only a few attempts, because a drain waits for them.
-func (p *Plan) waitsBeforeParking(change *batch.Change) bool {
-	entry := p.entryOf(change)
-	switch entry.Reason {
-	case None:
-		// This is its first attempt. The parent may be in the same batch, where no lookup finds it.
-		return true
-	case Rejected, Requested:
-		// The entry is already parked, and stays visible to operators.
-		return false
-	}
-
-	if waitsOnlyOnce(change.Route) {
-		isFirstWait := entry.Reason != MissingParent
-		return isFirstWait
-	}
-	return entry.attempts < maxWaitsBeforeParking
-}
-
-// waitsOnlyOnce reports whether a second wait for a parent would be pointless or costly for a mapping's entries.
-func waitsOnlyOnce(r *route.Route) bool {
-	// If order doesn't matter, the entry is still retried after it is parked.
-	if r.IgnoresOrder {
-		return true
-	}
-
-	// If it isn't known which row the entry writes, the rest of its list or stream has to wait behind it.
-	return !r.NamesOneRow()
-}
-
-func (p *Plan) waitsBeforeDropping(change *batch.Change, redisNow time.Time) bool {
-	entry := p.entryOf(change)
-	isFirstWait := entry.Reason != MissingParent
-	if isFirstWait {
-		return true
-	}
-
-	age := redisNow.Sub(entry.consumedAt())
-	if age >= ParentWait {
-		return entry.attempts < maxWaitsOfOldEntry
-	}
-	return !entry.attempts.isLast()
-}
-
-// PostponeForParent leaves a change with a missing parent for a later batch. It reports whether a transaction must first
-// store the change in lockkeeper_parked.
-func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, change *batch.Change) (needsTx bool) {
-	l.recordMissingParent(change)
-	if !change.IsConsumed() {
-		b.DeferChange(change)
-		return false
-	}
-
-	entry := plan.entryOf(change)
-	if entry.Reason.IsBacklog() {
-		plan.scheduleForParent(entry)
-		return false
-	}
-
-	// The entry must first be stored as waiting. ScheduleParked schedules its retry once that is done.
-	change.AwaitParent()
-	return true
-}
-
 // recordMissingParent records that a change waits for a missing row rather than for a lock.
 func (l *WaitList) recordMissingParent(change *batch.Change) {
 	delete(l.failed, l.find(change))
@@ -158,12 +67,10 @@ func (l *WaitList) recordMissingParent(change *batch.Change) {
 		return
 	}
 
-	// A rollback undid any merge of this increment into an older record, so the entry waits under its own ID.
-	change.Taken.MergedRecord = nil
-
 	if change.Route.IgnoresOrder {
 		// Later entries for the same row may overtake this one, unless they undo it.
-		l.forgetChange(change)
+		l.dequeue(change.Taken.ID)
+		l.removeIfUnused(l.find(change))
 		l.order.add(change.Taken.ID, change)
 		return
 	}
@@ -173,7 +80,7 @@ func (l *WaitList) recordMissingParent(change *batch.Change) {
 	}
 	row := l.find(change)
 	row.lacksParent = true
-	if violatesForeignKey := !change.Taken.WaitsAlone; violatesForeignKey && change.WaitsWithList() {
+	if violatesForeignKey := !change.WaitsForSharedRow(); violatesForeignKey && change.WaitsWithList() {
 		// A comment's post may come from an entry that updates the same user, and so waits behind this list.
 		l.order.yield(row.entries)
 	}

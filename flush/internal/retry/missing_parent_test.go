@@ -35,10 +35,10 @@ func TestAttemptsForMissingParent(t *testing.T) {
 			attempt := 1
 			for ; attempt < unlimited; attempt++ {
 				change := f.consumedRow(1)
-				if !f.list.TryWaitForParent(&f.plan, change, tt.parent, f.now, f.now) {
+				needsTx := f.settle(change, retry.ParentMissing, tt.parent)
+				if change.Fate().Action != batch.Wait {
 					break
 				}
-				needsTx := f.list.PostponeForParent(f.batch, &f.plan, change)
 				assert.Equal(t, needsTx, attempt == 1)
 				if needsTx {
 					f.park(change)
@@ -56,14 +56,14 @@ func TestWaitForAMappingLeavesAttemptsForTheApplication(t *testing.T) {
 	f := newFixture()
 	f.route.IgnoresOrder = true
 	for range 2 * retry.MaxAttempts {
-		f.list.TryWaitForParent(&f.plan, f.dirtyRow(2), batch.RowMayArrive, f.now, f.now)
+		f.waitsAfter(f.dirtyRow(2), retry.ParentMissing, batch.RowMayArrive)
 		change := f.consumedRow(1)
-		change.AwaitParent()
+		loseParent(change)
 		f.park(change)
 		f.nextBatch(time.Second)
 	}
 
-	retried := f.list.TryWaitForParent(&f.plan, f.dirtyRow(2), batch.RowIsGone, f.now, f.now)
+	retried := f.waitsAfter(f.dirtyRow(2), retry.ParentMissing, batch.RowIsGone)
 	assert.True(t, retried, "dirty key retried")
 	change := f.consumedRow(1)
 	reject(change)
@@ -73,10 +73,10 @@ func TestWaitForAMappingLeavesAttemptsForTheApplication(t *testing.T) {
 func TestMissingParentsTakeTurnsWithNewEntries(t *testing.T) {
 	f := newFixture()
 	change := f.consumedRow(1)
-	change.AwaitParent()
+	loseParent(change)
 	f.park(change)
 	f.nextBatch(time.Second)
-	f.list.PostponeForParent(f.batch, &f.plan, f.consumedRow(1))
+	f.expectParent(f.consumedRow(1))
 	f.queue.Finish(&f.plan, 0, f.now)
 
 	for _, want := range []int{0, 1} {
@@ -114,11 +114,11 @@ func TestDirtyKeyWaitsWhileItsParentMayArrive(t *testing.T) {
 			change := f.dirtyRow(1)
 
 			for range 2 * retry.MaxAttempts {
-				require.True(t, f.list.TryWaitForParent(&f.plan, change, batch.RowMayArrive, f.now, f.now))
+				require.True(t, f.waitsAfter(change, retry.ParentMissing, batch.RowMayArrive))
 			}
 
 			for attempt := 1; attempt <= tc.wantAttemptsLeft; attempt++ {
-				waits := f.list.TryWaitForParent(&f.plan, change, batch.RowIsGone, f.now, f.now)
+				waits := f.waitsAfter(change, retry.ParentMissing, batch.RowIsGone)
 				assert.Equal(t, waits, attempt < tc.wantAttemptsLeft, "attempt", attempt)
 			}
 		})
@@ -135,7 +135,7 @@ func TestRetryOfParkedOrphanWaitsOnlyIfItCouldBeDropped(t *testing.T) {
 			change := f.consumedRow(1)
 
 			assert.Equal(t, f.plan.StaysParked(change), !drops)
-			assert.Equal(t, f.list.TryWaitForParent(&f.plan, change, batch.RowIsGone, f.now, f.now), drops)
+			assert.Equal(t, f.waitsAfter(change, retry.ParentMissing, batch.RowIsGone), drops)
 		})
 	}
 }
@@ -151,5 +151,5 @@ func TestEarlierRejectionsDoNotGetAnOrphanDroppedWithoutAWait(t *testing.T) {
 		f.nextBatch(retry.MinDelay)
 	}
 
-	assert.True(t, f.list.TryWaitForParent(&f.plan, f.consumedRow(1), batch.RowIsGone, f.now, f.now))
+	assert.True(t, f.waitsAfter(f.consumedRow(1), retry.ParentMissing, batch.RowIsGone))
 }

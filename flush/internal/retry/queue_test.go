@@ -21,18 +21,18 @@ func TestQueueSchedulesEachReason(t *testing.T) {
 		afterRequest retry.Reason
 	}{
 		"locked row": {
-			fail: (*batch.Change).AwaitRow, reason: retry.LockedRow, delay: time.Second / 2, backlog: 1,
+			fail: block, reason: retry.LockedRow, delay: time.Second / 2, backlog: 1,
 			afterRequest: retry.LockedRow,
 		},
 		"missing parent": {
-			fail: (*batch.Change).AwaitParent, reason: retry.MissingParent, delay: time.Second, backlog: 1,
+			fail: loseParent, reason: retry.MissingParent, delay: time.Second, backlog: 1,
 			afterRequest: retry.LockedRow,
 		},
 		"rejected": {
 			fail: reject, reason: retry.Rejected, delay: time.Second, backlog: 0, afterRequest: retry.Requested,
 		},
 		"paused mapping": {
-			fail: (*batch.Change).AwaitMapping, reason: retry.PausedMapping, delay: 0, backlog: 0,
+			fail: pause, reason: retry.PausedMapping, delay: 0, backlog: 0,
 			afterRequest: retry.PausedMapping,
 		},
 	} {
@@ -62,7 +62,7 @@ func TestQueueSchedulesEachReason(t *testing.T) {
 func TestReloadKeepsMissingParentReason(t *testing.T) {
 	f := newFixture()
 	change := f.consumedRow(1)
-	change.AwaitParent()
+	loseParent(change)
 	f.park(change)
 	f.nextBatch(0)
 
@@ -90,9 +90,9 @@ func TestEntryBehindAnOrphanHasNoRetryOfItsOwn(t *testing.T) {
 			f.route.SQL = tc.sql
 			f.route.Mapper = &rows.Mapper{}
 			orphan, next := f.consumedRow(1), f.consumedRow(2)
-			f.list.PostponeForParent(f.batch, &f.plan, orphan)
+			f.expectParent(orphan)
 			f.park(orphan)
-			next.AwaitRow()
+			block(next)
 			f.park(next)
 
 			assert.Len(t, f.nextBatch(time.Second-time.Millisecond), 0)
@@ -116,8 +116,8 @@ func TestRetriesThatKeepWaitingTakeTurnsWithNewEntries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture()
 			first, second := f.consumedRow(1), f.consumedRow(2)
-			first.AwaitRow()
-			second.AwaitRow()
+			block(first)
+			block(second)
 			f.park(first)
 			f.park(second)
 			f.nextBatch(0)
@@ -142,7 +142,7 @@ func TestBacklogReportsOldestAndNewestEntry(t *testing.T) {
 	f := newFixture()
 	for n := range int64(3) {
 		change := f.consumedRow(n)
-		change.AwaitRow()
+		block(change)
 		f.park(change)
 	}
 	f.nextBatch(0)
@@ -154,7 +154,7 @@ func TestGraceCoversOnlyTheOrphansOwnWait(t *testing.T) {
 	const grace = 5 * time.Minute
 	retryOrphan := func(f *fixture) {
 		f.nextBatch(retry.MinDelay)
-		f.list.PostponeForParent(f.batch, &f.plan, f.consumedRow(0))
+		f.expectParent(f.consumedRow(0))
 	}
 	cases := map[string]struct {
 		then func(*fixture)
@@ -170,7 +170,7 @@ func TestGraceCoversOnlyTheOrphansOwnWait(t *testing.T) {
 		"an attempt without a renewal ends it": {want: 0, then: retryOrphan},
 		"an entry behind the orphan lags": {want: time.Second, then: func(f *fixture) {
 			next := f.consumedRow(time.Second.Microseconds())
-			next.AwaitRow()
+			block(next)
 			f.park(next)
 		}},
 	}
@@ -179,7 +179,7 @@ func TestGraceCoversOnlyTheOrphansOwnWait(t *testing.T) {
 			f := newFixture()
 			orphan := f.consumedRow(0)
 			f.plan.GrantGrace(orphan, start.Add(grace))
-			f.list.PostponeForParent(f.batch, &f.plan, orphan)
+			f.expectParent(orphan)
 			f.park(orphan)
 			f.nextBatch(0)
 

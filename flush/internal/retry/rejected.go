@@ -15,23 +15,22 @@ type rejectedChange struct {
 	dueAt    time.Time
 }
 
-// CountRejection counts a failed attempt for a dirty key's change, and reports whether it gets another one.
-func (l *WaitList) CountRejection(change *batch.Change, now time.Time) (tryAgain bool) {
+// countRejection counts a failed attempt for a dirty key's change, or forgets the change if it gets no further one.
+func (l *WaitList) countRejection(change *batch.Change, now time.Time) {
 	name := change.ParkedName()
-	rejected := l.findOrAddRejected(name)
-	rejected.attempts++
-	if rejected.attempts.isExhausted() {
+	if change.Fate().Action != batch.Wait {
 		delete(l.rejected, name)
 		delete(l.children, name)
-		return false
+		return
 	}
+	rejected := l.findOrAddRejected(name)
+	rejected.attempts++
 	rejected.triedAt = now
 
 	// Under no_row: drop, the worker checks for late parents instead of backing off.
 	if !change.Route.DropsMissingParents {
 		l.backOff(rejected, now)
 	}
-	return true
 }
 
 func (l *WaitList) findOrAddRejected(name string) *rejectedChange {
@@ -48,13 +47,6 @@ func (l *WaitList) backOff(rejected *rejectedChange, now time.Time) {
 	if delay > MinDelay {
 		rejected.dueAt = now.Add(delay)
 	}
-}
-
-// AllowWhileParked allows automatic retries of a consumed entry that is being parked for a cause that may be
-// temporary. Newer entries overtake a parked one, so it only allows them if the mapping's entries can be written in
-// any order.
-func AllowWhileParked(change *batch.Change) {
-	change.Taken.RetriesWhileParked = change.Route.IgnoresOrder
 }
 
 // ChooseRetries returns the names of the rejected changes that a batch retries, and makes those over the quota wait.

@@ -16,7 +16,7 @@ func TestRejectedRowsGetMaxAttempts(t *testing.T) {
 	f.route.IgnoresOrder = true
 	for attempt := 1; attempt <= retry.MaxAttempts; attempt++ {
 		want := attempt < retry.MaxAttempts
-		retried := f.list.CountRejection(f.dirtyRow(2), f.now)
+		retried := f.waitsAfter(f.dirtyRow(2), retry.WriteRejected, batch.RowIsGone)
 		assert.Equal(t, retried, want, fmt.Sprint("dirty key retried after attempt ", attempt))
 
 		change := f.consumedRow(1)
@@ -60,8 +60,7 @@ func TestWaitingOppositeEndsTheRetriesOfAParkedEntry(t *testing.T) {
 			for {
 				if attempts == tt.arrivesAfter {
 					waiting := newDelete()
-					waiting.Taken.WaitsAlone = true
-					waiting.AwaitRow()
+					retry.Apply(waiting, retry.WouldOvertake, retry.Facts{})
 					f.list.RecordCommitted([]batch.Change{*waiting}, f.now)
 				}
 				insert := f.consumedRow(1)
@@ -99,7 +98,7 @@ func TestManyRejectedRowsBackOffAndAreThrottled(t *testing.T) {
 	}
 	for range 3 {
 		for i := range changes {
-			f.list.CountRejection(&changes[i], f.now)
+			f.waitsAfter(&changes[i], retry.WriteRejected, batch.RowIsGone)
 		}
 	}
 	chooseAfter := func(delay time.Duration) []string {

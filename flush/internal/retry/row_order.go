@@ -35,7 +35,7 @@ func newRowOrder(isPaused func(mapping string) bool) rowOrder {
 
 // add records that a consumed entry waits under the given ID.
 func (o *rowOrder) add(id int64, change *batch.Change) {
-	entry := orderedEntry{route: change.Route, rows: change.OpposedRows(), waitsAlone: change.Taken.WaitsAlone}
+	entry := orderedEntry{route: change.Route, rows: change.OpposedRows(), waitsAlone: change.WaitsForSharedRow()}
 	if entry.waitsAlone {
 		entry.rows = change.SharedRows()
 	}
@@ -82,8 +82,8 @@ func (o *rowOrder) yield(ids []int64) {
 	}
 }
 
-// addPostponed adds the entries that are about to be stored for a retry.
-func (o *rowOrder) addPostponed(changes []batch.Change) {
+// addUnstored adds the entries that are about to be stored for a retry.
+func (o *rowOrder) addUnstored(changes []batch.Change) {
 	for i := range changes {
 		if change := &changes[i]; change.IsConsumed() && staysAhead(change) {
 			o.add(change.Taken.ID, change)
@@ -91,17 +91,15 @@ func (o *rowOrder) addPostponed(changes []batch.Change) {
 	}
 }
 
-func isPostponed(change *batch.Change) bool {
-	return !change.IsForTable() && change.Outcome() == batch.Waiting
+// staysAhead reports whether a consumed entry is stored, and the worker will try it again.
+func staysAhead(change *batch.Change) bool {
+	return change.Fate().Action == batch.Wait || staysAheadWhileParked(change)
 }
 
-// staysAhead reports whether a consumed entry is stored, and the worker will try it again.
-func staysAhead(change *batch.Change) bool { return isPostponed(change) || retriesWhileParked(change) }
-
-// retriesWhileParked is true for a parked entry with opposites and automatic retries. It excludes counters, whose
+// staysAheadWhileParked is true for a parked entry with opposites and automatic retries. It excludes counters, whose
 // retries start over with each increment.
-func retriesWhileParked(change *batch.Change) bool {
-	return change.Taken.RetriesWhileParked && len(change.Route.Opposites) > 0 && !batch.CanSumEntries(change.Route)
+func staysAheadWhileParked(change *batch.Change) bool {
+	return RetriesWhileParked(change) && len(change.Route.Opposites) > 0 && !batch.CanSumEntries(change.Route)
 }
 
 func (o *rowOrder) has(change *batch.Change) bool {
@@ -159,5 +157,5 @@ func (o *rowOrder) oldestAhead(change *batch.Change, admitted map[int64]bool) in
 
 // holdsUpTarget reports whether a waiting entry holds up the newer ones with the same batch.Change.Target.
 func holdsUpTarget(change *batch.Change) bool {
-	return !change.Taken.WaitsAlone || change.Route.NamesOneRow() || change.WaitsWithList()
+	return !change.WaitsForSharedRow() || change.Route.NamesOneRow() || change.WaitsWithList()
 }

@@ -79,31 +79,21 @@ func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
 	return l.rows[target]
 }
 
-// RecordCommitted updates the list after a transaction has committed. Each change is in one of three states:
-//
-//	skipped    sent to its table, but the row is locked or not inserted yet
-//	postponed  stored as waiting in lockkeeper_parked, instead of being sent to its table
-//	finished   written, unchanged, parked or dropped
+// RecordCommitted updates the list with the results of a transaction that has committed.
 func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 	for i := range changes {
 		change := &changes[i]
-		wasSkipped := change.TableResult == batch.Waiting
-		if wasSkipped {
+		if change.Is(batch.Wait, batch.SkippedRow) {
 			l.recordSkipped(change, now)
 		}
 
-		if change.IsForTable() && change.TableResult == batch.AwaitsInsert {
-			if change.IsConsumed() && change.RowKey != nil {
-				change.Taken.WaitsAlone = true
-			}
-			l.recordMissingParent(change)
-		}
-
-		isFinished := change.Outcome() != batch.Waiting
-		if isFinished {
+		switch {
+		case change.Fate().Action != batch.Wait:
 			l.recordFinished(change, now)
-		} else {
-			l.recordWaiting(change)
+		case change.Is(batch.Wait, batch.MissingRow):
+			l.recordMissingParent(change)
+		case change.IsConsumed() && !change.Is(batch.Wait, batch.MissingParent): // Settle has recorded that one
+			l.enqueue(change)
 		}
 	}
 }
@@ -113,18 +103,7 @@ func (l *WaitList) recordSkipped(change *batch.Change, now time.Time) {
 	// More conflicts are likely, so the next transactions also skip locked rows instead of failing on them.
 	l.escalation.skipLockedUntil = now.Add(conflictMemory)
 	row := l.countConflict(change, delayPerSkippedRow, now)
-	row.dependent = awaitsInsert(change)
-}
-
-// recordWaiting keeps later entries for the same row from overtaking a skipped or postponed change.
-func (l *WaitList) recordWaiting(change *batch.Change) {
-	if !change.IsConsumed() {
-		return // a dirty key is read again for each attempt, so it has no order to keep
-	}
-	if change.AwaitsParent() {
-		return // recordMissingParent alone decides whether this entry may be overtaken
-	}
-	l.enqueue(change)
+	row.dependent = change.Outlook.IsBehindInsert
 }
 
 // recordFinished discards the retry state that a finished change makes obsolete.
@@ -136,13 +115,20 @@ func (l *WaitList) recordFinished(change *batch.Change, now time.Time) {
 	if !l.hasRows() {
 		return
 	}
-	l.forgetChange(change)
+
 	switch {
 	case !change.IsConsumed():
-	case retriesWhileParked(change):
+		delete(l.rejected, change.ParkedName())
+		delete(l.children, change.ParkedName())
+	case staysAheadWhileParked(change):
+		l.dequeue(change.Taken.ID)
 		l.order.keepParked(change, now)
 	default:
+		l.dequeue(change.Taken.ID)
 		l.order.remove(change.Taken.ID)
+	}
+	if change.IsForTable() {
+		l.removeIfUnused(l.find(change))
 	}
 }
 
@@ -151,7 +137,7 @@ func (l *WaitList) enqueue(change *batch.Change) {
 	id := change.Taken.ID
 
 	// If the entry's increment was added to an older record, that record waits in its place.
-	if merged := change.Taken.MergedRecord; merged != nil && merged.ID != id {
+	if merged := change.Fate().Sum; merged != nil && merged.ID != id {
 		l.dequeue(id)
 		l.order.remove(id)
 		id = merged.ID
@@ -166,7 +152,7 @@ func (l *WaitList) enqueue(change *batch.Change) {
 	if isNew := row.addEntry(id); isNew {
 		l.byEntry[id] = row
 	}
-	if change.Taken.WaitsAlone && change.WaitsWithList() {
+	if change.WaitsForSharedRow() && change.WaitsWithList() {
 		// The mapping keeps consuming. An unfollow that stayed in Redis would be overtaken by a newer follow.
 		row.lacksParent = true
 	}
@@ -177,19 +163,6 @@ func (l *WaitList) dequeue(id int64) {
 	if row, ok := l.byEntry[id]; ok {
 		delete(l.byEntry, id)
 		row.removeEntry(id)
-	}
-}
-
-// forgetChange discards the retry state of a change that has stopped waiting.
-func (l *WaitList) forgetChange(change *batch.Change) {
-	if change.IsConsumed() {
-		l.dequeue(change.Taken.ID)
-	} else {
-		delete(l.rejected, change.ParkedName())
-		delete(l.children, change.ParkedName())
-	}
-	if change.IsForTable() {
-		l.removeIfUnused(l.find(change))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
@@ -11,7 +12,7 @@ func TestEntriesForLockedRowStayInOrder(t *testing.T) {
 	f := newFixture()
 	for n := range int64(2) {
 		skipped := f.consumedRow(n)
-		skipped.TableResult = batch.Waiting
+		retry.Apply(skipped, retry.RowLocked, retry.Facts{})
 		f.park(skipped)
 	}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
 // This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked
@@ -90,8 +91,8 @@ func (w *Writer) readEntries(ctx context.Context, tx *sql.Tx, ids []int64) ([]di
 	return entries, err
 }
 
-// addToSums adds each unwritten delta to its sum, or starts a new sum with it. It sets the change's MergedRecord, so
-// that the sum is parked in its place, and returns the IDs of the stored sums that it has added to.
+// addToSums adds each unwritten delta to its sum, or starts a new sum with it. The sum is parked in its place.
+// It returns the IDs of the stored sums that it has added to.
 func addToSums(changes []batch.Change, sums runningSums) (outdatedIDs []int64) {
 	for i := range changes {
 		change := &changes[i]
@@ -109,7 +110,7 @@ func addToSums(changes []batch.Change, sums runningSums) (outdatedIDs []int64) {
 			}
 		}
 		sums[hash] = runningSum{entry: entry, isStored: false}
-		change.Taken.MergedRecord = entry
+		change.MergeInto(entry)
 	}
 	return outdatedIDs
 }
@@ -165,21 +166,14 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch
 }
 
 // isRetry reports whether a change was read back from lockkeeper_parked.
-func isRetry(change *batch.Change) bool { return change.IsConsumed() && change.Taken.Retry != nil }
+func isRetry(change *batch.Change) bool { return change.IsConsumed() && change.Taken.IsRetry }
 
 // rebuildChange gives a change the current value of its parked entry.
 func rebuildChange(change *batch.Change, entry *dialect.ParkedEntry) {
-	// Replace the item and cells instead of modifying them, because copies of the change share both. A copy may be
-	// written after this transaction has failed, so its cells must still match its item.
-	mapper := change.Route.Mapper
+	// Replace the item and cells instead of modifying them, because the attempt's original change shares both.
 	change.Item = batch.ItemOf(entry)
-	change.Cells = make([]any, mapper.Width())
-
-	// Row converts the item, and stores the result in change.Cells.
-	badValue := mapper.Row(change.Item, nil, change.Cells)
-
-	// A change that is already due to be parked or dropped isn't sent to the table, and keeps that outcome.
-	if badValue != nil && change.IsForTable() {
-		change.Refuse(badValue)
+	change.Cells = make([]any, change.Route.Mapper.Width())
+	if bad := change.Convert(change.Item, nil); bad != nil {
+		retry.Apply(change, retry.ValueInvalid, retry.Facts{Bad: bad})
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -14,23 +15,23 @@ import (
 func TestEntryIsCommittedOnlyIfNoneOfItsRowsWaits(t *testing.T) {
 	cases := map[string]struct {
 		secondRow dialect.Outcome
-		ifMissing batch.Outcome
+		outlook   batch.Outlook
 		wantErr   error
 	}{
 		"unchanged":        {secondRow: dialect.Unchanged},
-		"dropped":          {secondRow: dialect.NoRow, ifMissing: batch.Dropped},
+		"dropped":          {secondRow: dialect.NoRow, outlook: batch.Outlook{MayDrop: true}},
 		"locked":           {secondRow: dialect.Busy, wantErr: dialect.ErrBusy},
-		"not inserted yet": {secondRow: dialect.NoRow, ifMissing: batch.Waiting, wantErr: dialect.ErrBusy},
+		"not inserted yet": {secondRow: dialect.NoRow, outlook: batch.Outlook{IsBehindInsert: true}, wantErr: dialect.ErrBusy},
 	}
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
-			change := &batch.Change{Route: &route.Route{DropsWithoutRow: true}, IfMissing: tc.ifMissing}
+			change := &batch.Change{Route: &route.Route{DropsWithoutRow: true}, Outlook: tc.outlook}
 
-			outcome, err := joinOutcomes(change, []dialect.Outcome{dialect.Written, tc.secondRow})
+			err := setResult(change, []dialect.Outcome{dialect.Written, tc.secondRow}, retry.Facts{})
 
 			assert.Equal(t, err, tc.wantErr)
 			if tc.wantErr == nil {
-				assert.Equal(t, outcome, dialect.Written)
+				assert.True(t, change.AltersRow())
 			}
 		})
 	}
@@ -48,12 +49,12 @@ func TestEntryRollsBackIfItsMissingRowMayNotBeDropped(t *testing.T) {
 	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
 			change := &batch.Change{
-				Route:      &route.Route{Mapper: &rows.Mapper{}, DropsWithoutRow: tc.drops},
-				Set:        make([][]any, 2),
-				MissingRow: tc.prospect,
+				Route:   &route.Route{Mapper: &rows.Mapper{}, DropsWithoutRow: tc.drops},
+				Set:     make([][]any, 2),
+				Outlook: batch.Outlook{Row: tc.prospect},
 			}
 
-			_, err := joinOutcomes(change, []dialect.Outcome{dialect.Written, dialect.NoRow})
+			err := setResult(change, []dialect.Outcome{dialect.Written, dialect.NoRow}, retry.Facts{})
 
 			assert.ErrorIs(t, err, errLacksRow)
 		})

@@ -52,7 +52,7 @@ func (index sumIndex) find(change *batch.Change) (id int64, ok bool) {
 	name := sumName{
 		redisKey:  change.Item.Key,
 		entryName: change.Item.Name,
-		isWaiting: change.Outcome() == batch.Waiting,
+		isWaiting: change.Fate().Action == batch.Wait,
 	}
 	id, ok = index[name.hash()]
 	return id, ok
@@ -89,7 +89,7 @@ func (w *Writer) updateSumIndex(changes []batch.Change) {
 		if isRetry(change) {
 			w.sums.removeUnparked(change)
 		}
-		if sum := change.Taken.MergedRecord; sum != nil {
+		if sum := change.Fate().Sum; sum != nil {
 			w.sums.addIfRoom(sum)
 		}
 	}
@@ -100,7 +100,7 @@ func (index sumIndex) removeUnparked(change *batch.Change) {
 	name := sumName{
 		redisKey:  change.Item.Key,
 		entryName: change.Item.Name,
-		isWaiting: change.Taken.Retry.WasWaiting,
+		isWaiting: change.Taken.WasWaiting,
 	}
 	if hash := name.hash(); index[hash] == change.Taken.ID {
 		delete(index, hash)

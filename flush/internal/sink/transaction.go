@@ -31,14 +31,14 @@ type transaction struct {
 	version       int64        // the version of the rows that it writes
 	skippedRowErr error        // a dialect.ErrSkipped to report after the commit
 	failedRoute   *route.Route // the mapping whose write failed, if any
-	withheld      withheldRows
+	waiting       waitingRows
 }
 
 // run is the body of the transaction, which sqlfence calls between BEGIN and its fencing check.
 func (t *transaction) run(ctx context.Context, tx *sql.Tx) error {
 	defer func() { t.ranUntil = time.Now() }()
 	t.tx = tx
-	t.withheld = make(withheldRows)
+	t.waiting = make(waitingRows)
 	t.beganAt = time.Now()
 	if err := t.beginTurn(ctx); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (t *transaction) writeFirstThenRest(ctx context.Context, limits Limits) err
 	if err := t.apply(ctx, t.changes[:1], locking); err != nil {
 		return err
 	}
-	if first := &t.changes[0]; first.TableResult == batch.Waiting {
+	if first := &t.changes[0]; first.Is(batch.Wait, batch.SkippedRow) {
 		// The first change wasn't written, and later changes to its row must not overtake it.
 		return t.db.TableError(first.Route.Name, dialect.ErrBusy)
 	}

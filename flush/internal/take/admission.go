@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -43,10 +44,10 @@ func (c *Consumer) parkIfMappingLosesValues(changes []batch.Change) {
 			continue
 		}
 
-		// pending holds copies, but they share their Taken pointers with the batch, so this updates the batch
-		// too.
-		for i := range pending {
-			pending[i].AwaitMapping()
+		for i := range changes {
+			if changes[i].Route == r {
+				retry.Apply(&changes[i], retry.MappingPaused, retry.Facts{})
+			}
 		}
 	}
 }

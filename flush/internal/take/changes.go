@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -19,6 +20,9 @@ func (c *Consumer) addStaged(
 ) []batch.Change {
 	if len(items) == 0 {
 		return nil
+	}
+	if cap(b.Changes)-len(b.Changes) < len(items) {
+		c.conversions.Wait() // they write to the changes that Grow copies
 	}
 	b.Changes = slices.Grow(b.Changes, len(items))
 	taken := make([]batch.Taken, len(items))
@@ -74,11 +78,7 @@ func familyMemberFor(r *route.Route, item *rows.Item) *route.Route {
 	return member
 }
 
-// convertTaken fills in the changes of consumed entries, or gives them a reason to be parked.
-//
-// It may run in the background while the batch grows and copies its Change structs, so it must write only to what
-// Change.Cells and Change.Taken point to. Mappings with Route.HasPath also assign Change.Set, so they can't be
-// converted in the background.
+// convertTaken fills in the changes of consumed entries, or parks them.
 func convertTaken(changes []batch.Change) {
 	for i := range changes {
 		change := &changes[i]
@@ -88,10 +88,8 @@ func convertTaken(changes []batch.Change) {
 		} else {
 			bad = change.Convert(change.Item, nil) // nil: the key's name hasn't been parsed yet
 		}
-
-		// A change that is already being parked or dropped keeps that outcome.
-		if bad != nil && change.IsForTable() {
-			change.Refuse(bad)
+		if bad != nil {
+			retry.Apply(change, retry.ValueInvalid, retry.Facts{Bad: bad})
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (d *Discards) Sample(committed []batch.Change, log *slog.Logger) map[string
 // isStored reports whether a consumed entry reached its table. A parked or waiting entry still has all its
 // fields.
 func isStored(change *batch.Change) bool {
-	return change.Taken != nil && (change.Outcome() == batch.Written || change.Outcome() == batch.Unchanged)
+	return change.IsConsumed() && change.Fate().Action == batch.Write
 }
 
 // recordUnmapped records the fields of an entry that no column receives, and warns about new ones. It returns

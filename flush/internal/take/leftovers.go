@@ -46,7 +46,7 @@ func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, logs []slo
 		items := c.skipWritten(staged.ref, itemsOf[staged.ref])
 		added := c.addStaged(b, staged.ref, items, c.routeOf)
 		convertTaken(added)
-		if err := c.holdBackUnwritable(ctx, b, added, staged.presence, waiting); err != nil {
+		if err := c.divertUnwritable(ctx, b, added, staged.presence, waiting); err != nil {
 			return err
 		}
 	}
@@ -96,13 +96,16 @@ func (c *Consumer) skipWritten(staged ledger.StagedRef, items []rows.Item) []row
 	return items[written:]
 }
 
-// holdBackUnwritable diverts the changes of a leftover to lockkeeper_parked if they may already be written,
+// divertUnwritable diverts the changes of a leftover to lockkeeper_parked if they may already be written,
 // if their mapping is paused or not yet checked, or if they would overtake older entries that are still waiting.
-func (c *Consumer) holdBackUnwritable(
+func (c *Consumer) divertUnwritable(
 	ctx context.Context, b *batchBuilder, changes []batch.Change,
 	presence flushstate.Presence, waiting waitingMappings,
 ) error {
-	mayBeWritten := presence != flushstate.Unwritten
+	doubt := retry.Facts{Bad: &rows.BadValue{Reason: ledger.ReasonRestored}}
+	if presence == flushstate.ProbablyWritten {
+		doubt.Code = batch.CodeProbablyWritten
+	}
 	for i := range changes {
 		change := &changes[i]
 		ready, err := c.ensureReady(ctx, b, change.Route)
@@ -115,13 +118,12 @@ func (c *Consumer) holdBackUnwritable(
 			return waiting.forRow[r.Name] && change.Route.SharesRowsWith(r)
 		})
 		switch {
-		case mayBeWritten:
-			change.ParkInDoubt(presence == flushstate.ProbablyWritten)
+		case presence != flushstate.Unwritten:
+			retry.Apply(change, retry.MayBeWritten, doubt)
 		case !ready || waiting.forResume[mapping]:
-			change.AwaitMapping()
-		case (waiting.forRow[mapping] || isBehindOther) && change.IsForTable():
-			// IsForTable excludes a change that is already being parked or dropped, which keeps that outcome.
-			change.AwaitRow()
+			retry.Apply(change, retry.MappingPaused, retry.Facts{})
+		case waiting.forRow[mapping] || isBehindOther:
+			retry.Apply(change, retry.RowBlocked, retry.Facts{})
 		}
 	}
 	return nil

@@ -149,10 +149,11 @@ func (c *Consumer) startRetries(ctx context.Context, b *batchBuilder, ids []int6
 	for _, record := range records {
 		entry := c.retries.Get(record.ID)
 		item := batch.ItemOf(&record)
-		b.addChange(c.routeOf(item.Key), item, &batch.Taken{
-			ID:    record.ID,
-			Retry: &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()},
-		})
+		taken := &batch.Taken{ID: record.ID, IsRetry: true, WasWaiting: entry.Reason.IsWaiting()}
+		b.addChange(c.routeOf(item.Key), item, taken)
+		if entry.IsDrop {
+			retry.Apply(&b.lastChanges(1)[0], retry.DropRequested, retry.Facts{})
+		}
 	}
 	// Convert the values of the changes that were just added into rows.
 	convertTaken(b.lastChanges(len(records)))

@@ -2,9 +2,7 @@ package take
 
 import (
 	"context"
-	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -41,7 +39,9 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 			other.dateBacklog(added)
 		}
 	}
-	c.startConversion(task.Route, added)
+
+	// Convert in the background while the next request runs. That accounts for a fifth of a queue's throughput.
+	c.conversions.Go(func() { convertTaken(added) })
 
 	if !task.isCountingDown() {
 		task.beganAt = b.Control.ReadAt()
@@ -86,19 +86,4 @@ func (c *Consumer) addResult(b *batchBuilder, r *route.Route, slot int, result *
 			"if that group is no longer used, remove it with XGROUP DESTROY",
 			"key", result.Lagging.Stream, "group", result.Lagging.Group)
 	}
-}
-
-// startConversion fills in the changes that were just added for r's Redis keys. runTasks waits for it to
-// finish.
-func (c *Consumer) startConversion(r *route.Route, added []batch.Change) {
-	hasPath := slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.HasPath })
-	if hasPath {
-		// A path expands an entry's JSON into several table rows. That modifies the Change structs, which the
-		// next step may copy when it grows the batch, so it can't run in the background.
-		convertTaken(added)
-		return
-	}
-
-	// Convert in the background while the next request runs. That accounts for a fifth of a queue's throughput.
-	c.conversions.Go(func() { convertTaken(added) })
 }

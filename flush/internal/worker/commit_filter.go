@@ -19,7 +19,7 @@ func (f *commitFilter) recordDoubt(changes []batch.Change) {
 		f.inDoubt = make(map[uint64]bool)
 	}
 	for i := range changes {
-		if change := &changes[i]; change.IsRepeated && change.Outcome() == batch.Written {
+		if change := &changes[i]; change.IsRepeated && change.AltersRow() {
 			identity, _ := change.Item.Hashes()
 			f.inDoubt[identity] = true
 		}
@@ -31,15 +31,13 @@ func (f *commitFilter) selectNew(changes []batch.Change) []batch.Change {
 	var selected []batch.Change
 	for i := range changes {
 		change := &changes[i]
-		outcome := change.Outcome()
-		if outcome == batch.Dropped && change.LacksRow() && change.Route.IsCustom() {
-			outcome = batch.Written // its statements have run, and may have changed other rows
-		}
-		if outcome != batch.Written && outcome != batch.Unchanged {
+		// The statements of a dropped keyed update have run, and may have changed other rows.
+		mayAlterRows := change.AltersRow() || (change.Is(batch.Drop, batch.MissingRow) && change.Route.IsCustom())
+		if !mayAlterRows && change.Fate().Action != batch.Write {
 			continue
 		}
 		wasInDoubt := f.clearDoubt(change)
-		if outcome == batch.Written || !change.IsRepeated || wasInDoubt {
+		if mayAlterRows || !change.IsRepeated || wasInDoubt {
 			selected = append(selected, *change)
 		}
 	}

@@ -134,14 +134,14 @@ func TestDropHistoryIsBoundedAndRecovers(t *testing.T) {
 // BenchmarkDropWatch measures the time for each committed change of a mapping with no_row: drop.
 func BenchmarkDropWatch(b *testing.B) {
 	for _, bench := range []struct {
-		name    string
-		rows    int
-		outcome batch.Outcome
+		name string
+		rows int
+		fate batch.Fate
 	}{
-		{name: "1000 found", rows: 1000, outcome: batch.Written},
-		{name: "200000 found", rows: 200_000, outcome: batch.Written},
-		{name: "1000 dropped", rows: 1000, outcome: batch.Dropped},
-		{name: "200000 dropped", rows: 200_000, outcome: batch.Dropped},
+		{name: "1000 found", rows: 1000, fate: batch.Fate{Action: batch.Write}},
+		{name: "200000 found", rows: 200_000, fate: batch.Fate{Action: batch.Write}},
+		{name: "1000 dropped", rows: 1000, fate: batch.Fate{Action: batch.Drop, Why: batch.MissingRow}},
+		{name: "200000 dropped", rows: 200_000, fate: batch.Fate{Action: batch.Drop, Why: batch.MissingRow}},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
 			r := &route.Route{DropsWithoutRow: true, Table: &dialect.Table{Key: []dialect.Column{{Name: "id"}}}}
@@ -149,7 +149,8 @@ func BenchmarkDropWatch(b *testing.B) {
 			changes := make([]batch.Change, bench.rows)
 			for i := range changes {
 				cells := []any{int64(i), int64(1)}
-				changes[i] = batch.Change{Route: r, Cells: cells, Taken: &batch.Taken{}, TableResult: bench.outcome}
+				changes[i] = batch.Change{Route: r, Cells: cells, Taken: &batch.Taken{}}
+				changes[i].Assign(bench.fate)
 			}
 
 			for b.Loop() {

@@ -3,198 +3,123 @@ package worker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
-	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// errNeedsAllRows means that a deferred constraint rejected some rows, but may accept them together with the rest.
-var errNeedsAllRows = errors.New("a deferred constraint rejected part of a batch")
+// A part is a run of changes that has yet to be written.
+type part struct {
+	changes  []batch.Change
+	isSingly bool // each change gets its own transaction, until their table appears to be locked
+}
 
-// writeChanges writes changes in as many transactions as the sizer calls for.
+// writeChanges writes changes in order, in as many transactions as it takes.
 //
-// Writing is recursive. If a transaction fails, recoverTransaction picks a remedy, such as splitting the changes
-// or setting one aside, and that remedy calls writeChanges again.
+// It keeps a stack of parts. If a transaction fails, its changes return to the stack in other parts (failure.go): split
+// in two, for example, or with a new fate for the change that was at fault.
 func (w *writer) writeChanges(ctx context.Context, b *pendingBatch, changes []batch.Change) error {
-	for len(changes) > 0 {
-		next := w.nextChunk(b, changes)
-		err := w.writeChunk(ctx, b, next)
-		if errors.Is(err, errNeedsAllRows) {
-			// Try again with all remaining changes in one chunk.
-			b.ignoresSizer = true
-			continue
-		}
+	stack := []part{{changes: changes}}
+	for len(stack) > 0 {
+		top := len(stack) - 1
+		next, err := w.writePart(ctx, b, stack[top])
 		if err != nil {
 			return err
 		}
-		changes = next.rest
+		slices.Reverse(next)
+		stack = append(stack[:top], next...)
 	}
 	return nil
 }
 
-// A chunk is the part of a list of changes that fits into one transaction.
-type chunk struct {
-	changes []batch.Change
-	rest    []batch.Change // the changes that didn't fit
-}
-
-func (w *writer) nextChunk(b *pendingBatch, changes []batch.Change) chunk {
-	if b.ignoresSizer {
-		return chunk{changes: changes}
+// writePart runs at most one transaction, for as much of p as the sizer allows. It returns what is left to write.
+func (w *writer) writePart(ctx context.Context, b *pendingBatch, p part) (next []part, err error) {
+	if len(p.changes) == 0 {
+		return nil, nil
 	}
-	n := w.sizer.CountFitting(changes)
-	return chunk{changes: changes[:n], rest: changes[n:]}
-}
+	if p.isSingly && !w.waiting.IsTableLocked(p.changes[0].Route, time.Now()) {
+		return []part{{changes: p.changes[:1]}, {changes: p.changes[1:], isSingly: true}}, nil
+	}
 
-// writeChunk tries to write a chunk in one transaction. If that fails, it isolates the changes at fault and writes
-// the others.
-func (w *writer) writeChunk(ctx context.Context, b *pendingBatch, next chunk) error {
-	// Leave out the changes of paused mappings, and those that the wait list (w.waiting) postpones for a later retry,
-	// for example because their rows are locked.
-	changes := w.deferPaused(b.Batch, next.changes)
+	fitting := len(p.changes)
+	if !b.ignoresSizer {
+		fitting = w.sizer.CountFitting(p.changes)
+	}
+	rest := p.changes[fitting:]
+
+	// Leave out the changes that must wait, except those that the transaction has to store in lockkeeper_parked.
+	changes := w.admitUnpaused(b.Batch, p.changes[:fitting])
 	changes = w.waiting.Admit(b.Batch, &b.taken.Retries, changes, time.Now())
 	if len(changes) == 0 {
-		return nil
+		return []part{{changes: rest}}, nil
 	}
 
 	w.txNumber++
 	tx := w.runTransaction(ctx, transaction{
-		changes:   changes,
+		Attempt:   batch.NewAttempt(changes),
 		limits:    w.limitsFor(b, changes),
 		position:  b.position,
-		isPartial: len(next.rest) > 0,
+		isPartial: len(rest) > 0,
 	})
-	if tx.err != nil {
-		return w.recoverTransaction(ctx, b, tx)
-	}
-	w.recordCommit(b, tx)
-	w.warnOfUndecidedPolicies()
-	return nil
-}
-
-// recoverTransaction writes what it can of a failed transaction's changes. It returns the transaction's error if
-// no remedy applies.
-func (w *writer) recoverTransaction(ctx context.Context, b *pendingBatch, tx txResult) error {
-	if errors.Is(tx.err, sqlfence.ErrFenced) || ctx.Err() != nil {
-		return tx.err
+	if tx.err == nil {
+		w.recordCommit(b, tx)
+		w.warnOfUndecidedPolicies()
+		return []part{{changes: rest}}, nil
 	}
 
-	timedOut := tx.took >= job.WriteTimeout
-	if tx.mayBeServerTimeout() {
-		// A timeout recurs when the changes are retried, and a failover doesn't.
-		timedOut = timedOut || w.suspectsTimeout
-		w.suspectsTimeout = true
+	failed := &failure{txResult: tx, writer: w, batch: b}
+	next, err = failed.handle(ctx)
+	if errors.Is(err, errNeedsAllRows) {
+		b.ignoresSizer = true
+		return []part{{changes: slices.Concat(changes, rest)}}, nil
 	}
-	if timedOut {
-		// The database may be down, or may have committed, so the transaction isn't repeated here.
-		w.sizer.AdjustAfterTimeout(tx.changes, tx.took)
-		return tx.err
-	}
-
-	if errors.Is(tx.err, sink.ErrFuncMayHideTimeout) {
-		// The sink can't repeat the write itself, because a slow function needs a new WriteTimeout.
-		w.job.Log.Warn("a write was rolled back", "error", tx.err)
-		return w.writeChanges(ctx, b, tx.changes)
-	}
-
-	if db := w.sink.SQL; db != nil {
-		switch {
-		case db.YieldedToLock(tx.err):
-			return w.handleLockConflict(ctx, b, tx)
-		case db.IsTooSlow(tx.err) && len(tx.changes) > 1:
-			// Unlike the timeout above, this one is known to have written nothing, so a retry is safe.
-			w.sizer.AdjustAfterTimeout(tx.changes, tx.took)
-			return w.writeHalves(ctx, b, tx.changes)
-		case db.IsRefusedAtCommit(tx.err):
-			return w.handleDeferredConstraint(ctx, b, tx)
-		case db.IsProxyFailure(tx.err):
-			return w.handleProxyFailure(ctx, b, tx)
-		}
-	}
-	return w.handleFailure(ctx, b, tx)
-}
-
-// handleDeferredConstraint handles the violation of a constraint that is checked only at commit. For example, two
-// rows that swap their unique values are only valid together.
-func (w *writer) handleDeferredConstraint(ctx context.Context, b *pendingBatch, tx txResult) error {
-	w.waiting.RecordRejectedCommit(tx.changes, time.Now())
-	if tx.isPartial {
-		return errNeedsAllRows
-	}
-	return w.handleFailure(ctx, b, tx)
-}
-
-// handleProxyFailure repeats a write once the database is reachable again. A change is only at fault if it keeps
-// causing the failure, as by crashing its server process. A dirty key gets its further attempts in later batches.
-func (w *writer) handleProxyFailure(ctx context.Context, b *pendingBatch, tx txResult) error {
-	if err := w.runEmptyTransaction(ctx); err != nil {
-		return tx.err
-	}
-	if len(tx.changes) == 1 && tx.changes[0].IsConsumed() && b.proxyRetries < retry.MaxAttempts {
-		b.proxyRetries++
-		return w.writeChanges(ctx, b, tx.changes)
-	}
-	return w.isolateRejected(ctx, b, tx, dialect.Unclear)
-}
-
-// writeHalves is one step of a bisection: it writes the two halves of changes in separate transactions.
-func (w *writer) writeHalves(ctx context.Context, b *pendingBatch, changes []batch.Change) error {
-	middle := len(changes) / 2
-	if err := w.writeChanges(ctx, b, changes[:middle]); err != nil {
-		return err
-	}
-	return w.writeChanges(ctx, b, changes[middle:])
+	return append(next, part{changes: rest}), err
 }
 
 // recordCommit reports a committed transaction to the sizer, the wait list and the batch.
 func (w *writer) recordCommit(b *pendingBatch, tx txResult) {
 	// Time spent waiting for a lock doesn't show how large a transaction should be. Only the first change is allowed to
 	// wait for one, for up to FirstLockTimeout.
-	mayBeLockWait := tx.limits.FirstLockTimeout > 0 && len(tx.changes) == 1
+	mayBeLockWait := tx.limits.FirstLockTimeout > 0 && len(tx.Results) == 1
 	if !mayBeLockWait {
-		w.sizer.AdjustAfterCommit(tx.changes, tx.took, tx.syncedFor)
+		w.sizer.AdjustAfterCommit(tx.Results, tx.took, tx.syncedFor)
 	}
 	w.turn.record(b, tx)
-	w.waiting.RecordCommitted(tx.changes, time.Now())
-	b.RecordCommitted(tx.changes)
+	w.waiting.RecordCommitted(tx.Results, time.Now())
+	b.RecordCommitted(tx.Results)
 	b.proxyRetries = 0
 
 	// A mapping that only updates may drop the entries whose row doesn't exist. Count those now, because they are
 	// final even if a later transaction of the batch fails.
-	for i := range tx.changes {
-		change := &tx.changes[i]
+	for i := range tx.Results {
+		change := &tx.Results[i]
 		if change.LacksRow() && change.Route.DropsWithoutRow {
 			w.dropped[change.Route]++
 		}
 	}
 }
 
-// deferPaused sets aside the marks of paused mappings, and returns the other changes. Entries that are already
-// consumed are written despite a pause, unless their table rejects every row.
-func (w *writer) deferPaused(b *batch.Batch, changes []batch.Change) []batch.Change {
+// admitUnpaused makes the changes of paused mappings wait, and returns those that still need a transaction.
+//
+// Entries that are already consumed are written despite a pause, unless their table rejects every row. They then wait
+// in lockkeeper_parked, so that they don't block later staged batches.
+func (w *writer) admitUnpaused(b *batch.Batch, changes []batch.Change) []batch.Change {
 	if len(w.pauser.paused) == 0 {
 		return changes
 	}
-	var rest []batch.Change
-	for i := range changes {
-		change := &changes[i]
+	var forTx []batch.Change
+	for _, change := range changes {
 		mapping := change.Route.Name
 		if !change.IsConsumed() && w.pauser.paused[mapping] {
 			b.DeferMark(w.job.Keys.Held(mapping), change.Mark)
 			continue
 		}
-		tableRejectsAllRows := w.broken[mapping]
-		if change.IsConsumed() && tableRejectsAllRows {
-			// Park the entry until the mapping resumes, so that it doesn't block later staged batches. It stays
-			// in the result, because the transaction has to store it in lockkeeper_parked.
-			change.AwaitMapping()
+		if change.IsConsumed() && w.broken[mapping] {
+			retry.Apply(&change, retry.MappingPaused, retry.Facts{})
 		}
-		rest = append(rest, *change)
+		forTx = append(forTx, change)
 	}
-	return rest
+	return forTx
 }

@@ -33,22 +33,13 @@ func (w *writer) recordFoundRows(ctx context.Context, b *batch.Batch) {
 
 // foundRow reports whether a committed change found the row or the parent row that it needs.
 func foundRow(change batch.Change) bool {
-	if !change.IsForTable() || change.LacksRow() || change.TableResult == batch.AwaitsInsert {
+	if !change.IsForTable() || change.Fate().Why == batch.MissingRow {
 		return false
 	}
 	if change.Route.DropsMissingParents {
 		return len(change.TableRows()) > 0
 	}
 	return true
-}
-
-// mayDropAfterAll reports whether an update that found no row can be dropped rather than parked, because its mapping
-// has found a row by now, possibly in a later transaction of the same batch.
-func mayDropAfterAll(change *batch.Change) bool {
-	if change.IsConsumed() {
-		return false // its outcome is already committed
-	}
-	return change.Route.DropsWithoutRow && change.MissingRow == batch.RowIsGone && hasUnknownID(change)
 }
 
 // hasUnknownID reports whether an update found no row although its mapping has found others. That is no reason to

@@ -5,13 +5,9 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
-
-// After a commit, each change is written, unchanged, dropped, waiting for a retry, or parked.
-// Written and parked changes are also reported to the parkLimiter, which pauses a mapping that parks too many.
 
 // recordOutcomes adds a batch's committed changes to its receipt, and records what they show about the mappings.
 func (w *writer) recordOutcomes(ctx context.Context, b *pendingBatch, rcpt *receipt) error {
@@ -27,32 +23,32 @@ func (w *writer) recordOutcomes(ctx context.Context, b *pendingBatch, rcpt *rece
 	return nil
 }
 
-// recordOutcome turns a committed change's outcome into its acknowledgment, counters and report.
+// recordOutcome turns a committed change's fate into its acknowledgment, counters and report. It also reports written and
+// parked changes to the parkLimiter, which pauses a mapping that parks too many.
 func (w *writer) recordOutcome(ctx context.Context, b *pendingBatch, change *batch.Change, rcpt *receipt) error {
-	// With no_row: drop, an update that matches no row is parked until its mapping has found some row. That may
-	// have happened in a later transaction of this batch.
-	if mayDropAfterAll(change) {
-		change.TableResult = batch.Dropped
+	if change.Is(batch.Park, batch.MissingRow) && !change.IsConsumed() {
+		// A dirty key isn't parked yet, and a later transaction of the batch may have found its mapping's first row.
+		retry.Apply(change, retry.RowMissing, retry.Facts{HasFoundRow: change.Route.HasFoundRow.Load()})
 	}
 	rcpt.stats.countChange(change)
 
-	switch change.Outcome() {
-	case batch.Written, batch.Unchanged:
+	switch change.Fate().Action {
+	case batch.Write:
 		w.parkLimiter.countWritten(change.Route.Name)
 		w.warnOfUnits(change) // a timestamp near 1970 suggests the wrong time unit
 		w.addFinishedChange(b, change, rcpt)
-	case batch.Dropped:
+	case batch.Drop:
 		w.addFinishedChange(b, change, rcpt)
-	case batch.Waiting:
-		if change.TableResult == batch.AwaitsInsert {
+	case batch.Wait:
+		if change.Fate().Why == batch.MissingRow {
 			w.parents.ExpectRow(ctx, b.forParents, change)
 			b.delaysOutcome = true
 		}
-		// Batch.RecordCommitted has already deferred a dirty key.
+		// Batch.RecordCommitted has already kept a dirty key dirty.
 		if change.IsConsumed() {
 			w.recordStoredEntry(b, change)
 		}
-	case batch.Parked:
+	case batch.Park:
 		if change.IsConsumed() {
 			return w.recordParkedEntry(ctx, b, change)
 		}
@@ -66,7 +62,7 @@ func (w *writer) addFinishedChange(b *pendingBatch, change *batch.Change, rcpt *
 	if change.IsConsumed() {
 		return // the consumer acknowledges it
 	}
-	if change.IsRepeated && !change.LacksParent {
+	if change.IsRepeated && !change.Is(batch.Drop, batch.MissingParent) {
 		// An earlier batch has acknowledged this item. (If its parent row were gone, the pager would need to know.)
 		return
 	}
@@ -90,7 +86,7 @@ func (w *writer) addFinishedChange(b *pendingBatch, change *batch.Change, rcpt *
 
 // parkKeyWithoutRow parks a dirty key whose update found no row.
 func (w *writer) parkKeyWithoutRow(ctx context.Context, b *pendingBatch, change *batch.Change) error {
-	parking := change.Parking(change.NoRowReason())
+	parking := change.Parked()
 	b.Parks = append(b.Parks, parking)
 	if hasUnknownID(change) {
 		return nil // other updates have found their rows, so the ID is at fault, not the mapping
@@ -101,20 +97,13 @@ func (w *writer) parkKeyWithoutRow(ctx context.Context, b *pendingBatch, change 
 // recordParkedEntry handles a consumed entry that a transaction has parked. The entry counts toward pausing its
 // mapping only if it is new evidence that the mapping is wrong.
 func (w *writer) recordParkedEntry(ctx context.Context, b *pendingBatch, change *batch.Change) error {
-	// Read the flag first, because AllowWhileParked overwrites it.
-	mayBeTemporary := change.Taken.RetriesWhileParked
-	if change.LacksRow() && change.Route.DropsWithoutRow {
-		// A retry drops the entry once the mapping has found any row.
-		retry.AllowWhileParked(change)
-	}
 	parking, isParked := w.recordStoredEntry(b, change)
 	if !isParked || !parking.IsNew {
 		return nil
 	}
 
-	inDoubt := parking.Reason == ledger.ReasonRestored // after a restore, the database may already have the entry
 	hasNoMapping := change.Route == route.Unmapped
-	if mayBeTemporary || inDoubt || hasNoMapping || hasUnknownID(change) {
+	if retry.RetriesWhileParked(change) || change.Fate().Why == batch.InDoubt || hasNoMapping || hasUnknownID(change) {
 		return nil
 	}
 	return w.parkLimiter.countAndEnforce(ctx, &parking)

@@ -13,7 +13,7 @@ import (
 
 // A transaction describes what one database transaction should write.
 type transaction struct {
-	changes   []batch.Change
+	*batch.Attempt
 	limits    sink.Limits
 	position  string // see pendingBatch.position
 	isPartial bool   // the sizer has left further changes for later transactions
@@ -34,7 +34,7 @@ type txResult struct {
 // keeps later transactions well below the duration of a timeout.
 func (tx txResult) mayBeServerTimeout() bool {
 	isUnexplained := errors.Is(tx.err, driver.ErrBadConn) && !sink.HasKnownCause(tx.err)
-	return isUnexplained && tx.took >= time.Second && len(tx.changes) > 1
+	return isUnexplained && tx.took >= time.Second && len(tx.Changes) > 1
 }
 
 // limitsFor returns the limits of a transaction.
@@ -62,13 +62,14 @@ func (w *writer) runTransaction(ctx context.Context, tx transaction) txResult {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 
-	result.err = w.sink.Write(ctx, w.txNumber, tx.changes)
+	result.err = w.sink.Write(ctx, w.txNumber, tx.Attempt)
 	// The update itself records whether it was committed, so the tracker gets it even after an error.
 	w.tracker.RecordStep(checkpointUpdate)
 
 	result.took = time.Since(began)
 	if result.err == nil {
-		result.discarded = w.discards.Sample(tx.changes, w.job.Log)
+		tx.Commit()
+		result.discarded = w.discards.Sample(tx.Results, w.job.Log)
 	}
 	w.traceTransaction(result)
 	w.traceCommit(result)
@@ -77,7 +78,7 @@ func (w *writer) runTransaction(ctx context.Context, tx transaction) txResult {
 
 // runEmptyTransaction tests whether the database accepts a transaction without any changes.
 func (w *writer) runEmptyTransaction(ctx context.Context) error {
-	return w.runTransaction(ctx, transaction{}).err
+	return w.runTransaction(ctx, transaction{Attempt: &batch.Attempt{}}).err
 }
 
 func (w *writer) traceTransaction(tx txResult) {
@@ -85,10 +86,10 @@ func (w *writer) traceTransaction(tx txResult) {
 		return
 	}
 	byMapping := make(map[string]Stats)
-	for i := range tx.changes {
-		change := &tx.changes[i]
-		attempted := change.IsForTable() || change.LacksParent
-		if !attempted || change.TableResult == batch.Parked {
+	for i := range tx.Results {
+		change := &tx.Results[i]
+		attempted := change.IsForTable() || change.Is(batch.Drop, batch.MissingParent)
+		if !attempted || change.Fate().Action == batch.Park {
 			continue
 		}
 		stats := byMapping[change.Route.Name]
@@ -104,10 +105,10 @@ func (w *writer) traceCommit(tx txResult) {
 		return
 	}
 	if tx.err != nil {
-		w.commits.recordDoubt(tx.changes)
+		w.commits.recordDoubt(tx.Results)
 		return
 	}
-	if changes := w.commits.selectNew(tx.changes); len(changes) > 0 {
+	if changes := w.commits.selectNew(tx.Results); len(changes) > 0 {
 		w.trace.Committed(changes)
 	}
 }

@@ -1,0 +1,28 @@
+package batch
+
+import "slices"
+
+// An Attempt holds the results of one transaction. The transaction only modifies Results, so after a rollback, Changes
+// can be tried again as they are.
+type Attempt struct {
+	Changes []Change
+	Results []Change // a copy of each change, with the fate that it has if the transaction commits
+}
+
+// NewAttempt returns an attempt that has no results yet.
+func NewAttempt(changes []Change) *Attempt {
+	return &Attempt{Changes: changes, Results: slices.Clone(changes)}
+}
+
+// Restart discards the results, so that the transaction can be repeated.
+func (a *Attempt) Restart() { copy(a.Results, a.Changes) }
+
+// Commit completes the results of a transaction that has committed. Deletes and user code report no result for each
+// row, so a change without one was written.
+func (a *Attempt) Commit() {
+	for i := range a.Results {
+		if fate := &a.Results[i].fate; fate.Action == Undecided {
+			fate.Action = Write
+		}
+	}
+}

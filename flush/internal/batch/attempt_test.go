@@ -1,0 +1,31 @@
+package batch_test
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
+
+// A sum that outlived its transaction would be stored in place of the entry, and count the older increments twice.
+func TestAttemptLeavesNoResultsAfterARollback(t *testing.T) {
+	changes := []batch.Change{{Taken: &batch.Taken{ID: 7}}}
+	attempt := batch.NewAttempt(changes)
+	attempt.Results[0].Assign(batch.Fate{Action: batch.Wait, Why: batch.SkippedRow})
+	attempt.Results[0].MergeInto(&dialect.ParkedEntry{ID: 3})
+
+	assert.Equal(t, changes[0].Fate(), batch.Fate{}, "the original change")
+	attempt.Restart()
+	assert.Equal(t, attempt.Results[0].Fate(), batch.Fate{}, "the result after a restart")
+}
+
+func TestCommitWritesOnlyUndecidedChanges(t *testing.T) {
+	attempt := batch.NewAttempt(make([]batch.Change, 2))
+	attempt.Results[1].Assign(batch.Fate{Action: batch.Wait, Why: batch.SkippedRow})
+
+	attempt.Commit()
+
+	assert.Equal(t, attempt.Results[0].Fate().Action, batch.Write)
+	assert.Equal(t, attempt.Results[1].Fate().Action, batch.Wait)
+}
