@@ -190,9 +190,9 @@ func (w *world) checkDeferredMarks(p *process, set string, before marksSnapshot)
 	}
 	for key := range w.redis.Peek(set).Scores {
 		mark := markID{key, w.redis.Peek(w.keys.Versions).Fields[key]}
-		_, wasDeferred := before.deferred[key]
+		_, wasWaiting := before.deferred[key]
 		_, wasRead := p.readMarks[mark]
-		if !wasDeferred && !wasRead {
+		if !wasWaiting && !wasRead {
 			w.failf("%s deferred mark %v without reading it", p.name, mark)
 		}
 	}

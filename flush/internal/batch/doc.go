@@ -3,9 +3,9 @@
 //
 // A [Batch] goes through these steps:
 //
-//  1. [Fill] reads the values of some dirty keys. Each key yields changes, or is parked, set aside or skipped.
+//  1. [Fill] reads the values of some dirty keys. Each key yields changes, waits, or is parked or skipped.
 //  2. [AddDeletes] adds a delete for each surplus row.
-//  3. The worker writes the changes in one or more transactions, which gives each change an [Outcome].
+//  3. The worker writes the changes in one or more transactions, each an [Attempt], which gives every change a [Fate].
 //  4. The worker acknowledges the batch in Redis, which clears the marks of the keys that are fully flushed. The
 //     [Pager] remembers where the next batch continues with the others.
 //
@@ -21,7 +21,7 @@
 //     primary key values, followed by the other columns.
 //   - A change is consumed if a take mapping has removed its entry from the Redis key. The value of any other change
 //     is still in its Redis key.
-//   - A deferred change is left for a later batch, and its Redis key stays dirty.
+//   - A waiting change is left for a later batch.
 //   - A parked key or entry can't be written, and is in the job's dead-letter queue.
 //   - A surplus row is a table row whose entry has been removed from Redis.
 package batch

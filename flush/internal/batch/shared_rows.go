@@ -54,7 +54,7 @@ func (c *Change) SharedRows() (names []string) {
 	return names
 }
 
-// WaitsWithList reports whether a change that waits for a shared row also holds up the rest of its list or stream. That
+// WaitsWithList reports whether a change that waits for a shared row also delays the rest of its list or stream. That
 // is the case if it has several statements, because the others may touch any row. For example, a guest's message must
 // not replace a newer one as the latest of its room, only because it has waited for a row in users.
 func (c *Change) WaitsWithList() bool {

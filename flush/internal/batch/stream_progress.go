@@ -8,24 +8,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A streamProgress keeps the worker from writing stream entries twice while a deferred entry holds the stored cursor
+// A streamProgress keeps the worker from writing stream entries twice while a waiting entry keeps the stored cursor
 // back. It is kept in memory, and stored only when the worker stops (Pager.Handoff).
 //
-// If entry 2 of 5 is deferred and the others are written, doneUpTo is 5 and deferred contains 2. The next round, or
+// If entry 2 of 5 is waiting and the others are written, doneUpTo is 5 and waiting contains 2. The next round, or
 // read from the cursor to the end of the stream, then retries 2 and skips 3 to 5.
 type streamProgress struct {
-	// The entries up to this ID are written or parked, except the deferred ones. It is "" if none is.
+	// The entries up to this ID are written or parked, except the waiting ones. It is "" if none is.
 	doneUpTo  string
 	hasParked bool // one of those entries was parked
 
-	// deferred keeps the fields of deferred entries by ID, in case the stream is trimmed before they are retried. Once
-	// deferredBytes exceeds MaxBytes, further entries are recorded with nil fields.
-	deferred      map[string][]string
-	deferredBytes int
+	// waiting keeps the fields of waiting entries by ID, in case the stream is trimmed before they are retried. Once
+	// waitingBytes exceeds MaxBytes, further entries are recorded with nil fields.
+	waiting      map[string][]string
+	waitingBytes int
 
-	resumeAfter string          // the ID after which the current round continues, or betweenRounds
-	times       WaitTimes       // since when the deferred entries have been waiting
-	holds       map[string]hold // the current round's holds, by table row (Change.Target)
+	resumeAfter string               // the ID after which the current round continues, or betweenRounds
+	times       WaitTimes            // since when its entries have been waiting
+	rules       map[string]orderRule // the current round's rules, by table row (Change.Target)
 }
 
 // betweenRounds is the value of resumeAfter when the next read starts at the stored cursor.
@@ -43,10 +43,10 @@ func (p *Pager) progressOfStream(key string) (*streamProgress, bool) {
 }
 
 // pendingEntries returns the entries in the range of a read that still have to be written, in stream order. They
-// include deferred entries that have since been removed from the stream.
+// include waiting entries that have since been removed from the stream.
 func (s *streamProgress) pendingEntries(read *rows.Tail) []rows.Entry {
 	entries := slices.Clone(read.Entries)
-	for id, fields := range s.deferred {
+	for id, fields := range s.waiting {
 		if fields == nil {
 			continue // there was no room to keep a copy, or an earlier worker had it
 		}
@@ -79,8 +79,8 @@ func (s *streamProgress) isDone(entry rows.Entry) bool {
 	if s.doneUpTo == "" {
 		return false
 	}
-	_, isDeferred := s.deferred[entry.ID]
-	return !isDeferred && rows.CompareIDs(entry.ID, s.doneUpTo) <= 0
+	_, isWaiting := s.waiting[entry.ID]
+	return !isWaiting && rows.CompareIDs(entry.ID, s.doneUpTo) <= 0
 }
 
 // RewindStreams forgets which entries were finished ahead of the cursors, if Redis may have lost writes since the last
@@ -100,7 +100,7 @@ func (p *Pager) RewindStreams(rollback, replicationID string) {
 
 	for _, progress := range p.streams {
 		if isRolledBack || progress.hasParked {
-			// Keep the deferred entries, because a trimmed one has no other copy.
+			// Keep the waiting entries, because a trimmed one has no other copy.
 			progress.doneUpTo = ""
 			progress.hasParked = false
 			progress.resumeAfter = betweenRounds
@@ -108,7 +108,7 @@ func (p *Pager) RewindStreams(rollback, replicationID string) {
 	}
 }
 
-// Handoff returns the progress of all streams, without the fields of their deferred entries.
+// Handoff returns the progress of all streams, without the fields of their waiting entries.
 func (p *Pager) Handoff(epoch int64) ledger.Handoff {
 	h := ledger.Handoff{Epoch: epoch, Rewrite: p.lastRewrite, Rollback: p.rollback, ReplicationID: p.replicationID}
 	for _, key := range slices.Sorted(maps.Keys(p.streams)) {
@@ -116,7 +116,7 @@ func (p *Pager) Handoff(epoch int64) ledger.Handoff {
 		h.Streams = append(h.Streams, ledger.StreamHandoff{
 			Key:       []byte(key),
 			DoneUpTo:  progress.doneUpTo,
-			Deferred:  slices.Sorted(maps.Keys(progress.deferred)),
+			Waiting:   slices.Sorted(maps.Keys(progress.waiting)),
 			HasParked: progress.hasParked,
 		})
 	}
@@ -129,14 +129,14 @@ func (p *Pager) Adopt(h ledger.Handoff) {
 	p.rollback = h.Rollback
 	p.replicationID = h.ReplicationID
 	for _, stream := range h.Streams {
-		deferred := make(map[string][]string, len(stream.Deferred))
-		for _, id := range stream.Deferred {
-			deferred[id] = nil
+		waiting := make(map[string][]string, len(stream.Waiting))
+		for _, id := range stream.Waiting {
+			waiting[id] = nil
 		}
 		p.streams[string(stream.Key)] = &streamProgress{
 			doneUpTo:  stream.DoneUpTo,
 			hasParked: stream.HasParked,
-			deferred:  deferred,
+			waiting:   waiting,
 		}
 	}
 }
@@ -152,7 +152,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 
 		progress := tail.progress
 		if progress == nil {
-			progress = &streamProgress{deferred: make(map[string][]string)}
+			progress = &streamProgress{waiting: make(map[string][]string)}
 			p.streams[tail.Mark.Key] = progress
 		}
 		progress.advance(tail)
@@ -161,7 +161,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 
 // isCaughtUp reports whether the cursor alone says which entries are flushed, so that no streamProgress is needed.
 func (t *Tail) isCaughtUp() bool {
-	if t.hasDeferredEntries() {
+	if t.hasWaitingEntries() {
 		return false
 	}
 	if t.progress == nil {
@@ -169,12 +169,12 @@ func (t *Tail) isCaughtUp() bool {
 		return true
 	}
 
-	// No entry is deferred, so the cursor has moved to t.Last, the last ID that was read.
+	// No entry is waiting, so the cursor has moved to t.Last, the last ID that was read.
 	if !t.HasMore {
 		return true
 	}
-	// After RewindStreams, deferred entries can lie beyond doneUpTo.
-	for id := range t.progress.deferred {
+	// After RewindStreams, waiting entries can lie beyond doneUpTo.
+	for id := range t.progress.waiting {
 		if rows.CompareIDs(id, t.Last) > 0 {
 			return false
 		}
@@ -187,20 +187,20 @@ func (s *streamProgress) advance(tail *Tail) {
 	// ContinuesRound reads s through tail.progress, so it must come before any update.
 	if tail.ContinuesRound() {
 		s.resumeAfter = tail.Last
-		s.holds = tail.holds
+		s.rules = tail.rules
 	} else {
 		s.resumeAfter = betweenRounds
-		s.holds = nil
+		s.rules = nil
 	}
 	s.times = tail.times
 	s.hasParked = s.hasParked || tail.HasParked
 
-	// An entry that this batch has tried stays deferred only if the batch deferred it again.
+	// An entry that this batch has tried keeps waiting only if it has failed again.
 	for _, id := range tail.tried {
-		s.removeDeferred(id)
+		s.removeWaiting(id)
 	}
-	for _, entry := range tail.deferred {
-		s.addDeferred(entry)
+	for _, entry := range tail.waiting {
+		s.addWaiting(entry)
 	}
 
 	// User code receives all entries after the cursor again, so none of them is recorded as done.
@@ -209,15 +209,15 @@ func (s *streamProgress) advance(tail *Tail) {
 	}
 }
 
-func (s *streamProgress) removeDeferred(id string) {
-	s.deferredBytes -= rows.TextSize(s.deferred[id]...)
-	delete(s.deferred, id)
+func (s *streamProgress) removeWaiting(id string) {
+	s.waitingBytes -= rows.TextSize(s.waiting[id]...)
+	delete(s.waiting, id)
 }
 
-func (s *streamProgress) addDeferred(entry rows.Entry) {
-	if s.deferredBytes > MaxBytes {
+func (s *streamProgress) addWaiting(entry rows.Entry) {
+	if s.waitingBytes > MaxBytes {
 		entry.Fields = nil
 	}
-	s.deferred[entry.ID] = entry.Fields
-	s.deferredBytes += rows.TextSize(entry.Fields...)
+	s.waiting[entry.ID] = entry.Fields
+	s.waitingBytes += rows.TextSize(entry.Fields...)
 }

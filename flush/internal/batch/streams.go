@@ -11,17 +11,17 @@ import (
 )
 
 // A stream's cursor is stored in Redis, and is the ID up to which all entries have been flushed. It can't move past a
-// deferred entry. To keep that entry from blocking the stream, the worker reads ahead, and remembers in memory what it
+// waiting entry. To keep that entry from blocking the stream, the worker reads ahead, and remembers in memory what it
 // has written. Each read from the cursor to the end is a round, which can span several batches. Here, the row of
 // entry 2 is locked during the first round:
 //
-//	Round   Reads    Writes   Defers   Cursor afterward
+//	Round   Reads    Writes   Waits    Cursor afterward
 //	1       1 to 3   1, 3     2        before 2
 //	1       4, 5     4, 5              before 2
 //	2       2 to 5   2                 5
 //
-// If entry 5 changes the same table row as entry 2, it must not overtake it. Entry 2 therefore places a hold on that
-// row for the rest of the round (stream_holds.go). A stream that user code writes never reads ahead.
+// If entry 5 changes the same table row as entry 2, it must not overtake it. Entry 2 therefore sets a rule for that
+// row for the rest of the round (stream_order.go). A stream that user code writes never reads ahead.
 
 // A Tail is the part of a stream that a batch has read. Each entry becomes a Change, and they all share one mark.
 type Tail struct {
@@ -33,14 +33,14 @@ type Tail struct {
 
 	HasParked bool // the batch has parked one of the entries; set when the batch is written
 
-	times    WaitTimes       // since when the deferred entries have been waiting
-	progress *streamProgress // nil unless an earlier batch deferred an entry
-	tried    []string        // IDs of the entries in this batch; only tracked if progress is set
-	deferred []rows.Entry    // the entries that this batch deferred
-	holds    map[string]hold // the round's holds so far, by table row (Change.Target)
+	times    WaitTimes            // since when its entries have been waiting
+	progress *streamProgress      // nil unless an entry of an earlier batch waits
+	tried    []string             // IDs of the entries in this batch; only tracked if progress is set
+	waiting  []rows.Entry         // the entries that wait after this batch
+	rules    map[string]orderRule // by Change.Target
 }
 
-// maxWaitingEntries is the number of deferred entries at which a round ends early.
+// maxWaitingEntries is the number of waiting entries at which a round ends early.
 const maxWaitingEntries = 50_000
 
 // addTail adds a change for each stream entry that has yet to be written. A bad entry doesn't block later ones.
@@ -51,7 +51,7 @@ func (b *Batch) addTail(r *route.Route, key DirtyKey, read *rows.Tail) {
 		Before:  read.After,
 		Last:    read.LastID(),
 		HasMore: read.HasMore,
-		holds:   make(map[string]hold),
+		rules:   make(map[string]orderRule),
 	}
 
 	entries := read.Entries
@@ -65,8 +65,8 @@ func (b *Batch) addTail(r *route.Route, key DirtyKey, read *rows.Tail) {
 	}
 
 	b.Tails = append(b.Tails, tail)
-	if tail.IsAhead() { // an earlier batch of this round deferred an entry
-		b.hasDeferredStreamEntries = true
+	if tail.IsAhead() { // an entry from earlier in this round waits
+		b.hasWaitingStreamEntries = true
 	}
 	if tail.HasMore {
 		b.Truncated = true
@@ -78,45 +78,45 @@ func (t *Tail) resume(progress *streamProgress, entries []rows.Entry) {
 	t.progress = progress
 	t.times = progress.times
 	if progress.isMidRound() {
-		maps.Copy(t.holds, progress.holds)
+		maps.Copy(t.rules, progress.rules)
 	}
 	for _, entry := range entries {
 		t.tried = append(t.tried, entry.ID)
 	}
 }
 
-// IsAhead reports whether the read started beyond a deferred entry, in which case Before isn't the stored cursor.
+// IsAhead reports whether the read started beyond a waiting entry, in which case Before isn't the stored cursor.
 func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.isMidRound() }
 
 // ContinuesRound reports whether the next batch reads ahead from the end of this tail, rather than from the cursor.
 func (t *Tail) ContinuesRound() bool {
-	needsReadAhead := t.hasDeferredEntries() && t.HasMore
+	needsReadAhead := t.hasWaitingEntries() && t.HasMore
 	if !needsReadAhead || t.Route.IsCustom() {
 		return false
 	}
 
 	// If the mapping doesn't say which row an entry changes, a hold applies to every later entry. Reading ahead would
 	// only defer more of them.
-	holdsWholeStream := !t.Route.NamesOneRow() && len(t.holds) > 0
+	holdsWholeStream := !t.Route.NamesOneRow() && len(t.rules) > 0
 	if holdsWholeStream {
 		return false
 	}
-	return t.minDeferredEntries() < maxWaitingEntries
+	return t.minWaitingEntries() < maxWaitingEntries
 }
 
-// minDeferredEntries returns a lower bound for the number of the stream's entries that are deferred after this batch.
-func (t *Tail) minDeferredEntries() int {
+// minWaitingEntries returns a lower bound for the number of the stream's entries that wait after this batch.
+func (t *Tail) minWaitingEntries() int {
 	if t.progress == nil {
-		return len(t.deferred)
+		return len(t.waiting)
 	}
-	// If 100 entries were deferred, and this batch tried 30 and deferred 5, at least 75 remain. There are more if some
+	// If 100 entries were waiting, and 5 of the 30 in this batch wait again, at least 75 remain. There are more if some
 	// of the 25 finished entries were new.
-	finished := len(t.tried) - len(t.deferred)
-	return len(t.progress.deferred) - finished
+	finished := len(t.tried) - len(t.waiting)
+	return len(t.progress.waiting) - finished
 }
 
-// hasDeferredEntries reports whether any batch of the current round has deferred an entry.
-func (t *Tail) hasDeferredEntries() bool { return t.IsAhead() || len(t.deferred) > 0 }
+// hasWaitingEntries reports whether any entry of the current round waits.
+func (t *Tail) hasWaitingEntries() bool { return t.IsAhead() || len(t.waiting) > 0 }
 
 // readAhead adds to b the next entries of the streams that are in the middle of a round. It returns the other keys,
 // which the caller still has to read. A nil Pager tracks no rounds, so it returns all keys.
@@ -135,7 +135,7 @@ func (p *Pager) readAhead(
 		}
 		if b.Truncated {
 			// An earlier read has already reached a size limit.
-			b.Postpone([]DirtyKey{key})
+			b.LeaveUnread([]DirtyKey{key})
 			continue
 		}
 

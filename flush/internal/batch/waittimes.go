@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// WaitTimes keeps a job's lag accurate for a Redis key that stays dirty because some entry of it is always deferred.
-// Lag is measured from the time of the key's mark, so that time must advance to that of the oldest deferred entry.
+// WaitTimes keeps a job's lag accurate for a Redis key that stays dirty because some entry of it is always waiting.
+// Lag is measured from the time of the key's mark, so that time must advance to that of the oldest waiting entry.
 //
-// The time of an entry is estimated from rounds, which are reads of the key from start to end. A newly deferred entry
+// The time of an entry is estimated from rounds, which are reads of the key from start to end. A newly waiting entry
 // must have changed after the previous round started. All times are Redis time in microseconds:
 //
-//	Round starts at   Deferred entries          New time of the mark
+//	Round starts at   Waiting entries           New time of the mark
 //	10                a since an unknown time   unchanged
 //	20                b since 10                10
 //	30                b since 10, c since 20    10
@@ -24,7 +24,7 @@ type WaitTimes struct {
 // A readRound is one read of a Redis key from start to end, which can span several batches.
 type readRound struct {
 	startedAt    int64
-	pendingSince map[string]int64 // by deferred entry
+	pendingSince map[string]int64 // by waiting entry
 }
 
 // unknownTime is less than every real time. A mark's time only moves forward, so unknownTime leaves it unchanged.
@@ -39,19 +39,19 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 	for i := range b.Pages {
 		page := &b.Pages[i]
 		key := page.StartMark.Key
-		page.times.AddDeferred(readAt, b.deferredEntries[key])
+		page.times.AddWaiting(readAt, b.waitingEntries[key])
 		if page.IsComplete() {
 			markTimes[key] = page.times.endFullRound()
 		}
 	}
 
-	// The round of a stream ends when the worker goes back to retry deferred entries, which can be mid-stream.
+	// The round of a stream ends when the worker goes back to retry waiting entries, which can be mid-stream.
 	for i := range b.Tails {
 		tail := &b.Tails[i]
 		key := tail.Mark.Key
-		tail.times.AddDeferred(readAt, b.deferredEntries[key])
-		if tail.times.hasDeferred() && !tail.ContinuesRound() {
-			// A stream that user code writes stops at its first deferred entry.
+		tail.times.AddWaiting(readAt, b.waitingEntries[key])
+		if tail.times.hasWaiting() && !tail.ContinuesRound() {
+			// A stream that user code writes stops at its first waiting entry.
 			sawAllEntries := !tail.HasMore && !tail.Route.IsCustom()
 			markTimes[key] = tail.times.EndRound(sawAllEntries)
 		}
@@ -59,8 +59,8 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 	return markTimes
 }
 
-// AddDeferred adds the deferred entries of one page or tail to the current round. The first call starts the round.
-func (w *WaitTimes) AddDeferred(readAt int64, entries []string) {
+// AddWaiting adds the waiting entries of one page or tail to the current round. The first call starts the round.
+func (w *WaitTimes) AddWaiting(readAt int64, entries []string) {
 	if w.current.startedAt == unknownTime {
 		w.current.startedAt = readAt
 	}
@@ -69,17 +69,17 @@ func (w *WaitTimes) AddDeferred(readAt int64, entries []string) {
 	}
 
 	for _, entry := range entries {
-		since, wasDeferred := w.previous.pendingSince[entry]
-		if !wasDeferred {
+		since, wasWaiting := w.previous.pendingSince[entry]
+		if !wasWaiting {
 			since = w.previous.startedAt
 		}
 		w.current.pendingSince[entry] = since
 	}
 }
 
-func (w *WaitTimes) hasDeferred() bool { return len(w.current.pendingSince) > 0 }
+func (w *WaitTimes) hasWaiting() bool { return len(w.current.pendingSince) > 0 }
 
-// EndRound finishes the current round, and returns the time since which the oldest deferred entry has been pending, or
+// EndRound finishes the current round, and returns the time since which the oldest waiting entry has been pending, or
 // unknownTime. All earlier changes to the Redis key are flushed.
 func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
 	// An entry that the round didn't reach could be of any age.
@@ -92,9 +92,9 @@ func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
 
 // endFullRound is EndRound for a round that has seen every entry.
 func (w *WaitTimes) endFullRound() int64 {
-	// wholeKey is deferred if a locked table prevented the search for rows to delete. Those could be of any age.
+	// wholeKey is waiting if a locked table prevented the search for rows to delete. Those could be of any age.
 	_, hasUnknownDeletes := w.current.pendingSince[wholeKey]
-	if hasUnknownDeletes || !w.hasDeferred() {
+	if hasUnknownDeletes || !w.hasWaiting() {
 		w.reset()
 		return unknownTime
 	}

@@ -25,8 +25,8 @@ func TestWaitTimesTracksOldestDeferredEntry(t *testing.T) {
 		{readAt: 80, waiting: []string{""}, isWhole: true, want: 0},
 		{readAt: 90, waiting: []string{"g"}, isWhole: true, want: 0},
 	} {
-		times.AddDeferred(round.readAt, nil)
-		times.AddDeferred(round.readAt+5, round.waiting)
+		times.AddWaiting(round.readAt, nil)
+		times.AddWaiting(round.readAt+5, round.waiting)
 		assert.Equal(t, times.EndRound(round.isWhole), round.want, round)
 	}
 }

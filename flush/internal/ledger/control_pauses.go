@@ -149,7 +149,7 @@ func (l *Ledger) ResumeJob(ctx context.Context) error {
 	return err
 }
 
-// ResumeMapping resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks
+// ResumeMapping resumes a mapping and accepts any change that it was paused for. Requeuing the waiting marks
 // is left to the worker, which may defer more before it sees the resume.
 func (l *Ledger) ResumeMapping(ctx context.Context, mappingName string) error {
 	_, err := l.update(ctx, func(c Control) {

@@ -104,11 +104,11 @@ type Handoff struct {
 	Streams       []StreamHandoff `json:"streams"`
 }
 
-// A StreamHandoff says that a stream's entries up to DoneUpTo are written or parked, except the deferred ones.
+// A StreamHandoff says that a stream's entries up to DoneUpTo are written or parked, except the waiting ones.
 type StreamHandoff struct {
 	Key       []byte   `json:"key"` // not a string, because JSON would replace invalid UTF-8
 	DoneUpTo  string   `json:"done_up_to"`
-	Deferred  []string `json:"deferred"`
+	Waiting   []string `json:"deferred"`
 	HasParked bool     `json:"has_parked"`
 }
 

@@ -7,7 +7,7 @@
 // # Tracking changes
 //
 //   - A mark records that a key is dirty. It has a version, so acknowledging one change doesn't discard a later one.
-//   - A deferred mark has been moved out of the dirty set, because its rows are waiting or its mapping is paused.
+//   - A waiting mark has moved from the dirty set to a wait set: Keys.Waiting, or Keys.Held if its mapping is paused.
 //   - A digest is a hash of a key's value, which scans use to detect changes.
 //   - A stream's cursor is the ID of its last flushed entry.
 //   - A staged batch holds consumed entries until they are committed. A hash slot's staged batches form its staging log.

@@ -35,8 +35,8 @@ type Ledger struct {
 	mappingNames []string
 	hashAliases  *strings.Replacer // see SetHashAliases; nil if there are none
 
-	// deferredSets names the sorted sets of deferred marks: Keys.Waiting, then Keys.Held of each mapping.
-	deferredSets []string
+	// waitSets names the sorted sets of waiting marks: Keys.Waiting, then Keys.Held of each mapping.
+	waitSets []string
 
 	// lastControl is the latest snapshot of the control hash that named the job's database. If Redis loses the
 	// hash, it is rebuilt from this snapshot.
@@ -54,16 +54,16 @@ type Ledger struct {
 
 // New returns the ledger of a job whose mappings have these names. It sends nothing.
 func New(redis *source.Redis, keys Keys, mappingNames []string) *Ledger {
-	deferredSets := []string{keys.Waiting}
+	waitSets := []string{keys.Waiting}
 	for _, mappingName := range mappingNames {
-		deferredSets = append(deferredSets, keys.Held(mappingName))
+		waitSets = append(waitSets, keys.Held(mappingName))
 	}
 
 	return &Ledger{
 		redis:            redis,
 		keys:             keys,
 		mappingNames:     mappingNames,
-		deferredSets:     deferredSets,
+		waitSets:         waitSets,
 		creatingCanaries: make(chan struct{}, 1),
 		newRequests:      make(chan struct{}, 1),
 	}

@@ -21,7 +21,7 @@ const (
 )
 
 var (
-	deferScript   = loadScript("put_marks_aside")
+	moveScript    = loadScript("put_marks_aside")
 	ackScript     = loadScript("ack")
 	advanceScript = loadScript("advance")
 )
@@ -29,11 +29,11 @@ var (
 // An Ack holds the updates to make in Redis for a committed batch. Marks that changed after they were read
 // are kept.
 type Ack struct {
-	Digests  map[string][]Digest // by mapping name, for the keys whose marks are removed
-	Deferred map[string][]Mark   // the marks to defer, by destination sorted set
-	Commit   int64               // the number of the committed transaction, or 0 if it is unknown
+	Digests map[string][]Digest // by mapping name, for the keys whose marks are removed
+	Moved   map[string][]Mark   // the marks to move, by destination wait set
+	Commit  int64               // the number of the committed transaction, or 0 if it is unknown
 
-	// WaitingSince optionally gives a deferred key's mark a later time, in microseconds. All of the key's
+	// WaitingSince optionally gives a waiting key's mark a later time, in microseconds. All of the key's
 	// changes before that time have been flushed.
 	WaitingSince map[string]int64
 
@@ -113,7 +113,7 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, ack *Ack) (AckCou
 			return AckCounts{}, err
 		}
 	}
-	if err := l.deferMarks(ctx, epoch, ack); err != nil {
+	if err := l.moveMarks(ctx, epoch, ack); err != nil {
 		return AckCounts{}, err
 	}
 	counts, err := l.removeMarks(ctx, epoch, ack)
@@ -123,18 +123,18 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, ack *Ack) (AckCou
 	return counts, l.advanceCursors(ctx, epoch, ack)
 }
 
-// deferMarks moves the marks in ack.Deferred from the dirty set to their deferred sets.
-func (l *Ledger) deferMarks(ctx context.Context, epoch int64, ack *Ack) error {
+// moveMarks moves the marks in ack.Moved from the dirty set to their wait sets.
+func (l *Ledger) moveMarks(ctx context.Context, epoch int64, ack *Ack) error {
 	commonArgs := []string{strconv.FormatInt(epoch, 10)}
-	for _, set := range l.deferredSets {
+	for _, set := range l.waitSets {
 		var args []string
-		for _, mark := range ack.Deferred[set] {
+		for _, mark := range ack.Moved[set] {
 			waitingSince := strconv.FormatInt(ack.WaitingSince[mark.Key], 10)
 			args = append(args, mark.Key, mark.Version, waitingSince)
 		}
 
 		keys := []string{l.keys.Epoch, l.keys.Dirty, l.keys.Versions, set}
-		if _, err := l.evalInChunks(ctx, deferScript, keys, commonArgs, args, maxAckArgs); err != nil {
+		if _, err := l.evalInChunks(ctx, moveScript, keys, commonArgs, args, maxAckArgs); err != nil {
 			return err
 		}
 	}
@@ -152,7 +152,7 @@ const (
 // removeMarks applies the RemoveMark, UnparkEntry and Park calls that ack has collected.
 func (l *Ledger) removeMarks(ctx context.Context, epoch int64, ack *Ack) (AckCounts, error) {
 	keys := []string{l.keys.Epoch, l.keys.Dirty, l.keys.Versions, l.keys.Parked, l.keys.Control}
-	keys = append(keys, l.deferredSets...)
+	keys = append(keys, l.waitSets...)
 	commonArgs := []string{
 		strconv.FormatInt(epoch, 10),
 		strconv.FormatInt(ack.readAt, 10),

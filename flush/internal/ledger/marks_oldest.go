@@ -23,14 +23,14 @@ type OldMarks struct {
 
 // OldMarksOfSet are the old marks in one sorted set.
 type OldMarksOfSet struct {
-	HeldMapping string           // the mapping whose pause deferred the marks, or ""
+	HeldMapping string           // the mapping whose pause makes the marks wait, or ""
 	Since       map[string]int64 // the times of the oldest marks, by key
 	Unnamed     int              // the number of marks not included in Since
 }
 
 // ReadOldMarks atomically reads the marks made up to the given time, or up to now if until is 0.
 func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error) {
-	keys := append([]string{l.keys.Clock, l.keys.Dirty}, l.deferredSets...)
+	keys := append([]string{l.keys.Clock, l.keys.Dirty}, l.waitSets...)
 	cutoff := strconv.FormatInt(until, 10)
 	maxKeysPerSet := strconv.Itoa(source.MaxBulkKeys)
 	reply, err := l.redis.EvalList(ctx, oldestScript, len(keys), keys, cutoff, maxKeysPerSet)
@@ -57,13 +57,13 @@ func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error
 }
 
 // HasOldMark reports whether any key that was marked up to the given time matches. It may take several requests, so
-// no marks must be removed or deferred meanwhile.
+// no marks must be removed or moved meanwhile.
 func (l *Ledger) HasOldMark(ctx context.Context, until int64, matches func(key string) bool) (bool, error) {
 	old, err := l.ReadOldMarks(ctx, until)
 	if err != nil {
 		return false, err
 	}
-	setKeys := append([]string{l.keys.Dirty}, l.deferredSets...)
+	setKeys := append([]string{l.keys.Dirty}, l.waitSets...)
 	for i, set := range old.Sets {
 		for key := range set.Since {
 			if matches(key) {

@@ -14,7 +14,7 @@ import (
 //
 //   - The intake, if the application has added it to a plain set and it has no version yet (marks_intake.go).
 //   - The dirty set, if it is ready to be flushed.
-//   - A deferred set, if its rows are waiting or its mapping is paused.
+//   - A wait set, if its rows are waiting or its mapping is paused.
 //
 // A mark that has a version but is in none of the known sets is stranded.
 
@@ -25,8 +25,8 @@ type Page struct {
 	Marks        []Mark
 	Control      Control
 	HasParked    bool     // some keys are parked
-	HasWaiting   bool     // some marks are deferred because their rows are waiting on other rows
-	HeldMappings []string // the mappings with marks deferred by a pause
+	HasWaiting   bool     // some marks wait because one of their changes needs a retry
+	HeldMappings []string // the mappings with marks that wait for a pause to end
 	HasStranded  bool     // some marks are in none of the sets that this ledger knows
 
 	Vanished []Parked // the marked keys that are parked, and have left Redis; see AddParkedState
@@ -71,7 +71,7 @@ const (
 	pageTime   = iota
 	pageIntake // the total size of Keys.Changed and Keys.Deleted, which form the intake
 	pageParked
-	pageDeferredSizes // the size of each deferred set: first Keys.Waiting, then Keys.Held for each mapping
+	pageWaitSetSizes // the size of each wait set: first Keys.Waiting, then Keys.Held for each mapping
 	pageControl
 	pageKeys
 	pageVersions
@@ -81,7 +81,7 @@ const (
 
 // ReadPage reads up to count of the oldest marks in a sorted set, starting at offset skip. It writes nothing.
 func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Page, error) {
-	reply, err := l.runPageScript(ctx, set, skip, count, l.deferredSets)
+	reply, err := l.runPageScript(ctx, set, skip, count, l.waitSets)
 	if err != nil {
 		return Page{}, err
 	}
@@ -109,9 +109,9 @@ func (l *Ledger) ReadOldestDirtyKeys(ctx context.Context, count int) ([]string, 
 	return keys, nil
 }
 
-func (l *Ledger) runPageScript(ctx context.Context, set string, skip, count int, deferredSets []string) ([]any, error) {
+func (l *Ledger) runPageScript(ctx context.Context, set string, skip, count int, waitSets []string) ([]any, error) {
 	k := &l.keys
-	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, deferredSets...)
+	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, waitSets...)
 	return l.redis.EvalList(ctx, pageScript, pageReplyLength, keys, strconv.Itoa(skip), strconv.Itoa(count))
 }
 
@@ -119,15 +119,15 @@ func (l *Ledger) runPageScript(ctx context.Context, set string, skip, count int,
 func (l *Ledger) parsePage(reply []any) (Page, error) {
 	keys, _ := reply[pageKeys].([]any)
 	versions, _ := reply[pageVersions].([]any)
-	deferredSizes, _ := reply[pageDeferredSizes].([]any)
-	if len(keys) != len(versions) || len(deferredSizes) != len(l.deferredSets) {
+	waitSetSizes, _ := reply[pageWaitSetSizes].([]any)
+	if len(keys) != len(versions) || len(waitSetSizes) != len(l.waitSets) {
 		return Page{}, source.UnexpectedReply(reply)
 	}
 
-	waiting := parseCount(deferredSizes[0])
+	waiting := parseCount(waitSetSizes[0])
 	stranded := parseCount(reply[pageOtherMarks]) - waiting
 	var heldMappings []string
-	for i, size := range deferredSizes[1:] {
+	for i, size := range waitSetSizes[1:] {
 		if held := parseCount(size); held > 0 {
 			heldMappings = append(heldMappings, l.mappingNames[i])
 			stranded -= held
@@ -151,7 +151,7 @@ func (l *Ledger) parsePage(reply []any) (Page, error) {
 	}, nil
 }
 
-// EachMarked calls visit with all dirty keys in chunks, including deferred keys and the intake. It may pass a
+// EachMarked calls visit with all dirty keys in chunks, including waiting keys and the intake. It may pass a
 // key more than once. It writes nothing.
 func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) error {
 	// A key can be marked without a version, so the hash of versions alone would miss some.
@@ -159,7 +159,7 @@ func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) erro
 		return err
 	}
 
-	// Deferred keys have left the dirty set, but still have their versions.
+	// Waiting keys have left the dirty set, but still have their versions.
 	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error {
 		visit(keys)
 		return nil
@@ -192,12 +192,12 @@ func (l *Ledger) eachInDirtySetOrIntake(ctx context.Context, visit func(keys []s
 	}
 }
 
-// Marks that can't be flushed yet are moved from the dirty set to a deferred set. There is one for keys whose
+// Marks that can't be flushed yet are moved from the dirty set to a wait set. There is one for keys whose
 // rows are waiting, and one for each paused mapping, called its held set.
 
 var requeueScript = loadScript("bring_marks_back")
 
-// RequeueMarks moves all marks from the given deferred sets back to the dirty set.
+// RequeueMarks moves all marks from the given wait sets back to the dirty set.
 func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
 	for _, set := range sets {
 		if err := l.requeueSet(ctx, set); err != nil {
@@ -207,7 +207,7 @@ func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
 	return nil
 }
 
-// requeueSet empties one deferred set into the dirty set, in chunks.
+// requeueSet empties one wait set into the dirty set, in chunks.
 func (l *Ledger) requeueSet(ctx context.Context, set string) error {
 	chunkSize := strconv.Itoa(source.MaxKeys)
 	for {

@@ -18,7 +18,7 @@ var statusScript = loadScript("status")
 // A Status is a snapshot of a job's records.
 type Status struct {
 	Dirty, Waiting DirtyCount
-	Held           []DirtyCount // for each mapping in order, the marks that a pause has deferred
+	Held           []DirtyCount // for each mapping in order, the marks that wait for its pause to end
 	Intake         int          // keys that an application has put into a set, and that have no version yet
 	Versions       int          // keys that have a version, wherever their marks are
 	Parked         int
@@ -43,7 +43,7 @@ const (
 	statusIntake
 	statusControl
 	statusReports
-	statusDeferred
+	statusWaitSets
 	statusVersions
 	statusReplyLength
 )
@@ -52,20 +52,20 @@ const (
 func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 	k := &l.keys
 	keys := []string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}
-	keys = append(keys, l.deferredSets...)
+	keys = append(keys, l.waitSets...)
 	reply, err := l.redis.EvalList(ctx, statusScript, statusReplyLength, keys)
 	if err != nil {
 		return Status{}, err
 	}
 
-	// Each deferred set has a size and an oldest score. The waiting set comes first, then the held sets.
+	// Each wait set has a size and an oldest score. The waiting set comes first, then the held sets.
 	const valuesPerSet = 2
-	deferred, _ := reply[statusDeferred].([]any)
-	if len(deferred) != valuesPerSet*len(l.deferredSets) {
+	waitSets, _ := reply[statusWaitSets].([]any)
+	if len(waitSets) != valuesPerSet*len(l.waitSets) {
 		return Status{}, source.UnexpectedReply(reply)
 	}
-	waiting := deferred[:valuesPerSet]
-	heldSets := deferred[valuesPerSet:]
+	waiting := waitSets[:valuesPerSet]
+	heldSets := waitSets[valuesPerSet:]
 
 	now := script.Number(reply[statusTime])
 	status := Status{

@@ -17,7 +17,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 	for i := range changes {
 		changes[i].Outlook.IsBehindInsert = l.followsWaitingInsert(&changes[i], inserts, now)
 	}
-	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
+	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasWaitingStreamEntries()
 	if nothingWaits {
 		return changes
 	}

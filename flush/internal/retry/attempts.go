@@ -36,7 +36,7 @@ func (a attempts) backoff(waitingChanges int) time.Duration {
 	return min(MinDelay<<doublings, maxDelay)
 }
 
-// RequeueDelay returns how long dirty keys with postponed changes wait before they are read again. It grows with their
+// RequeueDelay returns how long dirty keys with waiting changes wait before they are read again. It grows with their
 // number, because rereading many keys is expensive.
 func RequeueDelay(waitingKeys int) time.Duration {
 	const (

@@ -1,5 +1,5 @@
-// Package retry decides why a change waits, when it is tried again, and when its attempts are used up. It uses no clock,
-// goroutines or I/O: callers pass in the time and carry out the decisions.
+// Package retry decides whether a change is written, waits, is parked or is dropped, and when it is tried again. Start at
+// [Decide]. The package uses no clock, goroutines or I/O: callers pass in the time and carry out the decisions.
 //
 // A consumed entry waits in lockkeeper_parked, for one of these reasons:
 //
@@ -33,8 +33,7 @@
 //   - A record is a consumed entry as it is stored in lockkeeper_parked. It is "stored as waiting" if it says that it
 //     waits for a locked row, a missing parent or a paused mapping, rather than that it was rejected.
 //   - A route is the compiled form of a mapping.
-//   - A change waits when it is left for a later batch, and so does its row. To postpone a change is to make it wait
-//     (package batch says "defer"). Its retry is due once a delay has passed.
+//   - A change waits when it is left for a later batch, and so does its row. Its retry is due after a delay.
 //   - A transaction blocks when it stands still until it gets a SQL lock or reaches its lock timeout.
 //   - A cooldown suspends blocking or retrying after it has wasted time.
 //   - A conflict is an attempt that found its row locked. A row with repeated conflicts is starving (locks.go).

@@ -11,10 +11,10 @@ import (
 //  1. Transactions lock their rows up front, and skip those that are already locked.
 //  2. If a transaction still hits a lock, for example in a trigger, its first change may block on that lock. The
 //     transaction has locked no other change's row at that point.
-//  3. A row that fails on its own is postponed. If it stays locked, it is starving, and gets a transaction of its own
+//  3. A row that fails on its own waits. If it stays locked, it is starving, and gets a transaction of its own
 //     that blocks on the lock.
-//  4. If several rows of a mapping fail in succession, the whole table is presumed locked, and all its rows are
-//     postponed for a while. This step is in table_locks.go.
+//  4. If several rows of a mapping fail in succession, the whole table is presumed locked, and all its rows
+//     wait for a while. This step is in table_locks.go.
 
 const (
 	// conflictMemory is how long a conflict affects later transactions.

@@ -75,7 +75,7 @@ func (l *WaitList) recordMissingParent(change *batch.Change) {
 		return
 	}
 	l.enqueue(change)
-	if !holdsUpTarget(change) {
+	if !delaysTarget(change) {
 		return
 	}
 	row := l.find(change)
@@ -93,6 +93,6 @@ func (p *Plan) scheduleForParent(entry Entry) {
 
 	// If an earlier wait for a lock stopped the mapping from consuming, let it resume. Newer entries that must not
 	// overtake this one then wait in lockkeeper_parked instead of in Redis.
-	entry.holdsBackMapping = false
+	entry.delaysMapping = false
 	p.next = append(p.next, entry)
 }

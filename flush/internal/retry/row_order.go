@@ -25,7 +25,7 @@ type rowOrder struct {
 type orderedEntry struct {
 	route      *route.Route
 	rows       []string
-	waitsAlone bool      // otherwise, it only holds up the entries of opposite mappings
+	waitsAlone bool      // otherwise, it only delays the entries of opposite mappings
 	keptUntil  time.Time // set for a parked entry with automatic retries
 }
 
@@ -61,8 +61,8 @@ func (o *rowOrder) keepParked(change *batch.Change, now time.Time) {
 	o.entries[id] = entry
 }
 
-// holdsUpOpposite reports whether an entry that undoes the given one is waiting behind it.
-func (o *rowOrder) holdsUpOpposite(id int64) bool {
+// delaysOpposite reports whether an entry that undoes the given one is waiting behind it.
+func (o *rowOrder) delaysOpposite(id int64) bool {
 	entry := o.entries[id]
 	isNewerOpposite := func(other int64) bool {
 		return other > id && slices.Contains(entry.route.Opposites, o.entries[other].route)
@@ -155,7 +155,7 @@ func (o *rowOrder) oldestAhead(change *batch.Change, admitted map[int64]bool) in
 	return 0
 }
 
-// holdsUpTarget reports whether a waiting entry holds up the newer ones with the same batch.Change.Target.
-func holdsUpTarget(change *batch.Change) bool {
+// delaysTarget reports whether a waiting entry delays the newer ones with the same batch.Change.Target.
+func delaysTarget(change *batch.Change) bool {
 	return !change.WaitsForSharedRow() || change.Route.NamesOneRow() || change.WaitsWithList()
 }

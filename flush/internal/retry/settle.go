@@ -63,8 +63,8 @@ func (l *WaitList) keepDirty(b *batch.Batch, change *batch.Change, now time.Time
 		l.recordMissingParent(change)
 	}
 	if change.Is(batch.Wait, batch.LockedRow) && (l.isRowWaiting(change) || l.IsTableLocked(change.Route, now)) {
-		b.DeferLockedChange(change)
+		b.WaitForLock(change)
 		return
 	}
-	b.DeferChange(change)
+	b.Wait(change)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // A statement such as ALTER TABLE locks every row of a table. Finding that out row by row would take one failed
-// transaction each, so after a few of them, all rows of the mapping are postponed.
+// transaction each, so after a few of them, all rows of the mapping wait.
 
 // A tableLock collects the evidence that a mapping's whole table is locked.
 type tableLock struct {
@@ -16,7 +16,7 @@ type tableLock struct {
 	lockedUntil time.Time // zero until there is enough evidence
 }
 
-// IsTableLocked reports whether all rows of a mapping are postponed because its table appears to be locked.
+// IsTableLocked reports whether all rows of a mapping wait because its table appears to be locked.
 func (l *WaitList) IsTableLocked(r *route.Route, now time.Time) bool {
 	table := l.tables[r]
 	return table != nil && now.Before(table.lockedUntil)
@@ -44,7 +44,7 @@ func (t *tableLock) keepsFailing(now time.Time) bool {
 	return t.failedRows >= minFailedRows && now.Sub(t.since) >= minTimeSpent
 }
 
-// presumeLocked postpones the table's rows in proportion to the time that its failures have cost.
+// presumeLocked makes the table's rows wait in proportion to the time that its failures have cost.
 func (t *tableLock) presumeLocked(latest Conflict, now time.Time) {
 	timeSpent := now.Sub(t.since)
 	delay := max(delayPerTimeSpent*timeSpent, latest.delayPerRow())

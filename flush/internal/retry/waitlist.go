@@ -17,7 +17,7 @@ type WaitList struct {
 	// byEntry finds the row that a consumed entry waits for, by the entry's ID.
 	byEntry map[int64]*waitingRow
 
-	// order has the waiting entries that hold up the newer ones for a shared row.
+	// order has the waiting entries that delay the newer ones for a shared row.
 	order rowOrder
 
 	// failed is the subset of rows that may not exist yet: their write, possibly an insert, failed on a lock or
@@ -144,7 +144,7 @@ func (l *WaitList) enqueue(change *batch.Change) {
 	}
 
 	l.order.add(id, change)
-	if !holdsUpTarget(change) {
+	if !delaysTarget(change) {
 		l.dequeue(id)
 		return
 	}

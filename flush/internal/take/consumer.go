@@ -111,11 +111,11 @@ func (c *Consumer) isPaused(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(member *route.Route) bool { return c.paused[member.Name] })
 }
 
-// isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait:
+// mustWait reports whether new entries should stay in Redis for now, because they would only have to wait:
 // either behind entries in the retry queue, or for a table whose check timed out.
-func (c *Consumer) isHeldUp(r *route.Route) bool {
+func (c *Consumer) mustWait(r *route.Route) bool {
 	for _, member := range r.Family {
-		if c.retries.HoldsBack(member.Name) || c.slowChecks[member.Name].isBackingOff() {
+		if c.retries.MustWait(member.Name) || c.slowChecks[member.Name].isBackingOff() {
 			return true
 		}
 	}

@@ -91,7 +91,7 @@ func countDown(tasks []*Task, results []ledger.TakeResult) {
 }
 
 // dateBacklog sets CountedAt for the newly consumed entries that the task has counted before. Call it before countDown.
-// An orphan holds up the rest of its queue, so without that time, each batch of a backlog would begin another wait.
+// An orphan delays the rest of its queue, so without that time, each batch of a backlog would begin another wait.
 func (task *Task) dateBacklog(changes []batch.Change) {
 	countedAt := task.countedAt
 	firstNewID := strconv.FormatInt(task.beganAt.UnixMilli(), 10) + "-0"

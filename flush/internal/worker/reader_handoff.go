@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// A stream's cursor stays before a deferred entry while later entries are written. Without a handoff, the next worker
+// A stream's cursor stays before a waiting entry while later entries are written. Without a handoff, the next worker
 // would write those again, and overwrite the application's edits to their rows.
 
 // adoptHandoff continues each stream where the previous worker stopped.

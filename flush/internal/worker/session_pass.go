@@ -21,7 +21,7 @@ const (
 	lockedRowsPollInterval = retry.MinDelay / 4
 
 	// maxPassTime is how long a pass of Run keeps reading batches. Under constant load, it would otherwise never end,
-	// and only a new pass resumes mappings, requeues all deferred marks and clears the last error from the status.
+	// and only a new pass resumes mappings, requeues all waiting marks and clears the last error from the status.
 	maxPassTime = 5 * time.Second
 )
 
@@ -173,8 +173,8 @@ func (s *Session) flushBatches(ctx, work context.Context, shouldStop stopConditi
 		return err
 	}
 
-	// The first batch also says whether the job has parked keys or deferred marks. Clear the parked keys that have left
-	// Redis, and return the deferred marks that are due to the dirty set.
+	// The first batch also says whether the job has parked keys or waiting marks. Clear the parked keys that have left
+	// Redis, and return the waiting marks that are due to the dirty set.
 	s.unparkRemoved(work, first)
 	passIsDue, err := s.writer.requeueMarks(work, &first.Page)
 	if err != nil {

@@ -43,7 +43,7 @@ type writer struct {
 	// Changes that are waiting for a retry.
 	waiting        *retry.WaitList
 	requeuedAt     time.Time // when the waiting marks were last requeued
-	waitingMarks   int       // how many marks have been deferred since then
+	waitingMarks   int       // how many marks have moved to Keys.Waiting since then
 	hasLockedMarks bool      // some waiting marks belong to locked rows
 
 	// parents finds out whether missing parent rows may still be inserted. It holds the reader's consumer, so the writer

@@ -47,7 +47,7 @@ func (w *writer) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, err
 	if err != nil {
 		return nil, err
 	}
-	w.parents.RecordReread(b.DeferredMarks[w.job.Keys.Waiting])
+	w.parents.RecordReread(b.MovedMarks[w.job.Keys.Waiting])
 
 	if delay := time.Until(earliestEnd); delay > 0 {
 		_ = backoff.Sleep(ctx, delay, nil) // if ctx is canceled, the acknowledgment reports it

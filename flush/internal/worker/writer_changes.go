@@ -113,7 +113,7 @@ func (w *writer) admitUnpaused(b *batch.Batch, changes []batch.Change) []batch.C
 	for _, change := range changes {
 		mapping := change.Route.Name
 		if !change.IsConsumed() && w.pauser.paused[mapping] {
-			b.DeferMark(w.job.Keys.Held(mapping), change.Mark)
+			b.MoveMark(w.job.Keys.Held(mapping), change.Mark)
 			continue
 		}
 		if change.IsConsumed() && w.broken[mapping] {

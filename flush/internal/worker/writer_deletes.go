@@ -26,10 +26,10 @@ func (w *writer) addDeletes(ctx context.Context, b *pendingBatch) error {
 			return err
 		}
 
-		// Set a paused mapping's keys aside until it resumes. This comes last because a schema error may pause it.
+		// A paused mapping's keys wait until it resumes. This comes last because a schema error may pause it.
 		if w.pauser.paused[r.Name] {
 			for _, c := range contents {
-				b.DeferMark(w.job.Keys.Held(r.Name), c.Mark)
+				b.MoveMark(w.job.Keys.Held(r.Name), c.Mark)
 			}
 		}
 	}
@@ -46,7 +46,7 @@ func (w *writer) addMappingDeletes(
 	if w.sink.SQL != nil && w.sink.SQL.IsLocked(ctx, r) {
 		// Reading a locked table would make the other mappings wait, so retry these Redis keys later.
 		for _, c := range contents {
-			b.DeferLockedChange(&batch.Change{Route: r, Mark: c.Mark})
+			b.WaitForLock(&batch.Change{Route: r, Mark: c.Mark})
 		}
 		return nil
 	}
@@ -64,7 +64,7 @@ func (w *writer) addMappingDeletes(
 	if err != nil {
 		return err
 	}
-	// Hold back the other changes too, because they may depend on a delete, such as one that frees a unique value.
+	// The other changes must wait too, because they may depend on a delete, such as one that frees a unique value.
 	w.pauser.addPauses(control)
 	if control.IsPaused() {
 		for _, mapping := range w.job.Routes {

@@ -64,7 +64,7 @@ func TestBatchInFlightKeepsRowsImportedAfterPause(t *testing.T) {
 			}
 			env.AssertRows(flushtest.SelectCarts, "1 apple 3;1 fig 1;1 pear 4")
 
-			// The changes are only postponed.
+			// The changes only wait.
 			env.Do("HSET", "cart:1", "pear", "4")
 			env.Resume(table)
 			env.PassUntilFlushed(session)

@@ -64,7 +64,7 @@ func (w *writer) isStarving(group []batch.Change) bool {
 	return w.waiting.NeedsBlockingTx(&group[0], time.Now())
 }
 
-// hasLockedRows reports whether any dirty key or consumed entry is postponed because its row is locked. The
+// hasLockedRows reports whether any dirty key or consumed entry waits because its row is locked. The
 // reader must be idle, because it shares consumer, which may be nil.
 func (w *writer) hasLockedRows(consumer *take.Consumer) bool {
 	return w.hasLockedMarks || (consumer != nil && consumer.HasLockedRows(w.pauser.paused))

@@ -41,15 +41,15 @@ func (w *writer) addRemainingMarks(b *batch.Batch, rcpt *receipt) {
 	w.removeMarksWithoutRows(b, rcpt)
 	rcpt.unparkConsumableKeys()
 	w.addParkedKeys(b, rcpt)
-	w.deferWaitingMarks(b, rcpt)
-	rcpt.addDeferredMarks(b) // must follow the two calls above, which can defer more marks
+	w.moveWaitingMarks(b, rcpt)
+	rcpt.addMovedMarks(b) // must follow the two calls above, which can move more marks
 
-	// A deferred key isn't fully written, so it keeps its mark and gets no digest.
-	deferred := b.DeferredKeys()
-	rcpt.addDigests(b, deferred)
-	w.addStreams(b, rcpt, deferred)
+	// A waiting key isn't fully written, so it keeps its mark and gets no digest.
+	moved := b.MovedKeys()
+	rcpt.addDigests(b, moved)
+	w.addStreams(b, rcpt, moved)
 	for _, page := range b.Pages {
-		if page.IsComplete() && !deferred[page.StartMark.Key] {
+		if page.IsComplete() && !moved[page.StartMark.Key] {
 			rcpt.RemoveMark(page.StartMark)
 		}
 	}
@@ -72,7 +72,7 @@ func (w *writer) removeMarksWithoutRows(b *batch.Batch, rcpt *receipt) {
 func (w *writer) addParkedKeys(b *batch.Batch, rcpt *receipt) {
 	for _, parking := range b.Parks {
 		if w.pauser.paused[parking.Table] { // the mapping was paused during this batch
-			b.DeferMark(w.job.Keys.Held(parking.Table), parking.Mark)
+			b.MoveMark(w.job.Keys.Held(parking.Table), parking.Mark)
 			continue
 		}
 		if isDelete := parking.Item != nil && !parking.IsInRedis; isDelete {
@@ -106,13 +106,13 @@ func (w *writer) addParked(rcpt *receipt, parking *batch.Parking) {
 
 // addStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.
 // A tail is the part of a stream that the batch has read: the entries after the ID Before, up to and including Last.
-func (w *writer) addStreams(b *batch.Batch, rcpt *receipt, deferred map[string]bool) {
+func (w *writer) addStreams(b *batch.Batch, rcpt *receipt, moved map[string]bool) {
 	for _, tail := range b.Tails {
 		if tail.IsAhead() { // an earlier entry is still waiting, and the cursor can't pass it
 			continue
 		}
 		key := tail.Mark.Key
-		isFullyWritten := !tail.HasMore && !deferred[key] && !hasWaitingChanges(b, key)
+		isFullyWritten := !tail.HasMore && !moved[key] && !hasWaitingChanges(b, key)
 		if isFullyWritten {
 			rcpt.RemoveMark(tail.Mark)
 		}

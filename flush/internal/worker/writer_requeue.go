@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// requeueMarks returns deferred marks to the dirty set, where the next pass finds them. There are three kinds:
+// requeueMarks returns waiting marks to the dirty set, where the next pass finds them. There are three kinds:
 //
 //   - Held: the mapping was paused. The mark stays in that mapping's Keys.Held set until the pause ends.
 //   - Waiting: a change couldn't be written yet, for example because of a locked row or a missing parent. The

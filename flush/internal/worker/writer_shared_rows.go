@@ -147,10 +147,10 @@ func (w *writer) leaveRowsToTwins(ctx context.Context, b *pendingBatch, r *route
 		names = append(names, twins[mark.Key]...)
 	}
 
-	// A locked table or a full Redis must not hold up the other mappings, so only these keys wait.
+	// A locked table or a full Redis must not delay the other mappings, so only these keys wait.
 	if w.sink.SQL.IsLocked(ctx, r) || !w.markTwins(ctx, b, r, lists.Distinct(names)) {
 		for _, mark := range marks {
-			b.DeferLockedChange(&batch.Change{Route: r, Mark: mark})
+			b.WaitForLock(&batch.Change{Route: r, Mark: mark})
 		}
 		b.Changes = slices.DeleteFunc(b.Changes, hasTwins)
 		return nil

@@ -3,7 +3,7 @@
 --
 -- Reply: 1
 local versionsKey, parkedKey, digestsKey, changedKey, deletedKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
-local FIRST_MARK_SET = 6 -- the remaining KEYS are the dirty set and the sorted sets of deferred marks
+local FIRST_MARK_SET = 6 -- the remaining KEYS are the dirty set and the wait sets
 local dataKeys = ARGV
 
 redis.call('HDEL', versionsKey, unpack(dataKeys))

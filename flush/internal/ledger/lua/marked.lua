@@ -26,7 +26,7 @@ local hasChanged = redis.call('EXISTS', changedKey) == 1
 local hasDeleted = redis.call('EXISTS', deletedKey) == 1
 
 for i, key in ipairs(dataKeys) do
-  local isMarked = versions[i] -- includes deferred marks
+  local isMarked = versions[i] -- includes waiting marks
     or hasDirty and redis.call('ZSCORE', dirtyKey, key) -- marked without a version
     or hasChanged and redis.call('SISMEMBER', changedKey, key) == 1
     or hasDeleted and redis.call('SISMEMBER', deletedKey, key) == 1

@@ -4,7 +4,7 @@
 -- Guarantee: a cutoff of "now" covers every existing mark.
 -- Reply: {cutoff in us, then for each set {count, {data key, time of its first unflushed change in us, ...}}}
 local clockKey = KEYS[1]
-local FIRST_MARK_SET = 2 -- the remaining KEYS are the dirty set and the sorted sets of deferred marks
+local FIRST_MARK_SET = 2 -- the remaining KEYS are the dirty set and the wait sets
 local cutoffUs = tonumber(ARGV[1]) -- 0 for now
 local maxKeysPerSet = tonumber(ARGV[2])
 

@@ -4,7 +4,7 @@
 -- Reply: see the last statement.
 local dirtyKey, parkedKey, epochKey, changedKey, deletedKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local controlKey, membersKey, versionsKey = KEYS[6], KEYS[7], KEYS[8]
-local FIRST_DEFERRED_SET = 9 -- the remaining KEYS are the sorted sets of deferred marks
+local FIRST_WAIT_SET = 9 -- the remaining KEYS are the wait sets
 
 -- include: time.lua
 
@@ -14,10 +14,10 @@ local function readOldestUs(setKey)
 end
 
 local nowUs = readTimeUs()
-local deferred = {}
-for i = FIRST_DEFERRED_SET, #KEYS do
-  deferred[#deferred + 1] = redis.call('ZCARD', KEYS[i])
-  deferred[#deferred + 1] = readOldestUs(KEYS[i])
+local waitSets = {}
+for i = FIRST_WAIT_SET, #KEYS do
+  waitSets[#waitSets + 1] = redis.call('ZCARD', KEYS[i])
+  waitSets[#waitSets + 1] = readOldestUs(KEYS[i])
 end
 return {
   nowUs,
@@ -28,6 +28,6 @@ return {
   redis.call('SCARD', changedKey) + redis.call('SCARD', deletedKey), -- keys that intake.lua has yet to mark
   redis.call('HGETALL', controlKey),
   redis.call('HGETALL', membersKey), -- see member.lua
-  deferred, -- {size, time of the oldest mark, ...}
+  waitSets, -- {size, time of the oldest mark, ...}
   redis.call('HLEN', versionsKey),
 }

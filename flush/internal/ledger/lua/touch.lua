@@ -8,7 +8,7 @@
 --   d (forced)  mark an update      mark a delete
 --
 -- Guarantee: an existing mark keeps its version, so a pending delete can't become an update. It returns to the dirty
--- set if it was deferred.
+-- set if it was waiting.
 -- Reply: the number of new marks.
 local dirtyKey, versionsKey, clockKey, digestsKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local FIRST_LOCAL_KEY = 5 -- the remaining KEYS are data keys, and ARGV has an operation for each
