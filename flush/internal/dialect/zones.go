@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
 // This file rejects the times whose zone would be a guess, in a database that isn't in UTC.
@@ -88,9 +89,10 @@ func (b *postgresBinding) checkClock(ctx context.Context, tx Queryer) error {
 	if err != nil || utcName.MatchString(zone.name) {
 		return err
 	}
-	return usersql.InStatement(i, schemaError{fmt.Errorf("it truncates or formats %s in the database's time zone "+
-		"instead of UTC, only because the sql also reads the clock: name the zone that you mean, "+
-		"as in (%[1]s AT TIME ZONE '%s')", param, zone.name)})
+	return usersql.InStatement(i, fmt.Errorf("%s %w without a zone, because %w, "+
+		"and so truncates or formats it in the database's time zone instead of UTC: "+
+		"name the zone that you mean, as in (%[1]s AT TIME ZONE '%[4]s')",
+		param, errUnusable, sqlerr.ErrReadsClock, zone.name))
 }
 
 // findZoneDependence returns the first statement, and its parameter, whose result depends on the session's time zone.

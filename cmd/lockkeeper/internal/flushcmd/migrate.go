@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
 
 func migrateCommand(a *cli.App) *cobra.Command {
@@ -97,7 +99,9 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, refused)
 	}
 
-	if err := s.CheckTables(ctx); err != nil {
+	if err := s.CheckTables(ctx); onlyReadsClock(err) {
+		a.Log.Warn("the tables are ready, but a worker will pause a mapping", "job", j.Job, "error", err)
+	} else if err != nil {
 		err = cmp.Or(s.CheckMappings(ctx), err) // the same problems, with all the missing grants
 		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, err)
 	}
@@ -113,4 +117,10 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 	}
 
 	return a.Printf("%s is ready for job %s\n", j.Target, j.Job)
+}
+
+// onlyReadsClock reports whether each mapping that CheckTables rejects has that error, which no table can fix.
+func onlyReadsClock(err error) bool {
+	joined, ok := err.(interface{ Unwrap() []error })
+	return ok && !slices.ContainsFunc(joined.Unwrap(), func(one error) bool { return !errors.Is(one, sqlerr.ErrReadsClock) })
 }

@@ -40,6 +40,21 @@ func TestMigrateCreatesAndValidatesTables(t *testing.T) {
 		Assert(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
 }
 
+func TestMigrateOnlyWarnsOfSQLThatNeedsAZone(t *testing.T) {
+	t.Parallel()
+	database := storetest.NewDatabase(t, "PostgreSQL")
+	db := database.Open(t)
+	name := storetest.QueryValue[string](t, db, "SELECT current_database()")
+	storetest.Exec(t, db, "ALTER DATABASE "+name+" SET TimeZone = 'America/New_York'")
+	storetest.Exec(t, db, "CREATE TABLE monthly (month date, updated_at timestamptz)")
+	env := []string{cli.EnvDatabase + "=" + database.URL}
+	file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "usage:{at}", name: usage, source: string, take: true,
+  values: {at: timestamp}, sql: "INSERT INTO monthly VALUES (date_trunc('month', :at), now())"}]}`)
+
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "is ready", "AT TIME ZONE")
+	clitest.RunWithEnv(t, env, "flush", "check", "-f", file, "--tables").Assert(t, cli.ExitFailed, "", "AT TIME ZONE")
+}
+
 func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ database, keyType, warning string }{
