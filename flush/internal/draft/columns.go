@@ -10,11 +10,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file prints "key" and "columns". A line can lack its column, its value or its merge rule:
+// This file prints "key" and "columns". A line can lack its column, its value, its merge rule or its time zone:
 //
 //	FILL_IN: {type: int64, field: ts}
 //	created_at: {type: timestamp, FILL_IN}
 //	likes: {type: int64, merge: FILL_IN}
+//	seen_at: {type: timestamp, stored_in: FILL_IN}
 
 func (m *mapping) printKey(f *form) {
 	switch {
@@ -146,6 +147,7 @@ func (m *mapping) printPiece(f *form, p *piece, columns []tableColumn, questions
 		text := "How does the text column store " + p.describe() + "? For another format, see " + sqlGuide
 		questions = append(questions, question{text: text, choices: types})
 	}
+	zoneBlank, zoneQuestions := m.askForZone(m.zoneSetting(c, t, p.values))
 	if !p.isBound() {
 		c = tableColumn{Name: blank, Type: t}
 	}
@@ -172,7 +174,7 @@ func (m *mapping) printPiece(f *form, p *piece, columns []tableColumn, questions
 			questions = append(questions, m.mergeQuestion(p.typeFor(strictest).Kind))
 		}
 	}
-	f.ask(scalar(c.Name)+": {"+settings+"}", questions...)
+	f.ask(scalar(c.Name)+": {"+settings+zoneBlank+"}", append(questions, zoneQuestions...)...)
 }
 
 // typeChoices is piece.typesFor with the format of a converted time, if that is known.
@@ -238,8 +240,16 @@ func (m *mapping) askForColumn(f *form, p *piece, columns []tableColumn) {
 		m.printPiece(f, p, []tableColumn{{}}, q)
 		return
 	}
+	zoneOf := func(c tableColumn) string { return m.zoneSetting(c, p.typeFor(c), p.values) }
 	for _, c := range columns {
 		notes := m.describeChoice(p, c)
+		switch needed, printed := zoneOf(c), zoneOf(columns[0]); {
+		case needed == printed:
+		case needed == "":
+			notes = append(notes, "without "+printed)
+		default:
+			notes = append(notes, "also set "+needed+" to a time zone")
+		}
 		if types := p.typesFor(c); !slices.Equal(types, p.typesFor(columns[0])) {
 			answers := lists.Map(types, func(t choice) string { return t.answer })
 			notes = slices.Insert(notes, 0, "with type: "+strings.Join(answers, " or "))
@@ -262,7 +272,7 @@ func (m *mapping) describeChoice(p *piece, c tableColumn) (notes []string) {
 	case slices.Contains(m.key.pieces, p) && m.key.width() == 1 && !m.table.isUnique(c):
 		notes = append(notes, "not unique: key must also have whatever else identifies a row")
 	case m.write() == insert && m.table.isPrimaryKey(c):
-		notes = append(notes, "to update that row: move the line to key, and set write: update and each number's merge")
+		notes = append(notes, "to update that row: move the line to key, and set write: update and merge")
 	}
 	return notes
 }
@@ -290,8 +300,15 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 	if slices.ContainsFunc(pieces, func(p *piece) bool { return p.typeFor(c) != t || len(p.typesFor(c)) > 1 }) {
 		lineType = ""
 	}
+	// So does a time zone.
+	lineZone, zoneQuestions := m.askForZone(m.zoneSetting(c, c.Type, nil))
 	offer := func(answer, when string) {
-		q.choices = append(q.choices, choice{strings.TrimPrefix(answer, lineType), when})
+		q.choices = append(q.choices, choice{strings.TrimSuffix(strings.TrimPrefix(answer, lineType), lineZone), when})
+	}
+	zoneFor := func(t value.Type, values []string) string {
+		zoneBlank, questions := m.askForZone(m.zoneSetting(c, t, values))
+		zoneQuestions = append(zoneQuestions, questions...)
+		return zoneBlank
 	}
 
 	updatesRows := !m.isKeyColumn(c) && m.write() != insert
@@ -300,6 +317,7 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 		if merge := m.merge(p, c); updatesRows && merge != "" {
 			answer += ", merge: " + merge
 		}
+		answer += zoneFor(p.typeFor(c), p.values)
 		for _, typ := range m.typeChoices(p, c) {
 			notes := slices.Insert(m.describeChoice(p, c), 0, strings.TrimSpace(p.describe()+" "+typ.when))
 			offer("type: "+typ.answer+", "+answer, strings.Join(notes, "; "))
@@ -311,10 +329,10 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 	case m.table.isUnique(c) && hasSeveralRows:
 		q.text += " Each row needs its own value. If Redis has none, give the column a default, or see " + sqlGuide
 	case t.Kind.IsTime() && updatesRows:
-		offer(ownType+"default: now, merge: first", "the time when the row is inserted")
-		offer(ownType+"default: now", "the time of every update")
+		offer(ownType+"default: now, merge: first"+zoneFor(t, nil), "the time when the row is inserted")
+		offer(ownType+"default: now"+zoneFor(t, nil), "the time of every update")
 	case t.Kind.IsTime() && m.As.takes():
-		offer(ownType+"default: now", "the time of the flush")
+		offer(ownType+"default: now"+zoneFor(t, nil), "the time of the flush")
 	case updatesRows: // a value that only a new row needs must not replace the stored one
 		offer(ownType+"constant: "+blank+", merge: first", "the same value for every new row")
 	default:
@@ -322,8 +340,8 @@ func (m *mapping) askForValue(f *form, c tableColumn) {
 	}
 
 	questions := []question{q}
-	if slices.ContainsFunc(q.choices, func(c choice) bool { return strings.HasSuffix(c.answer, "merge: "+blank) }) {
+	if slices.ContainsFunc(q.choices, func(c choice) bool { return strings.Contains(c.answer, "merge: "+blank) }) {
 		questions = append(questions, m.mergeQuestion(t.Kind))
 	}
-	f.ask(scalar(c.Name)+": {"+lineType+blank+"}", questions...)
+	f.ask(scalar(c.Name)+": {"+lineType+blank+lineZone+"}", append(questions, zoneQuestions...)...)
 }

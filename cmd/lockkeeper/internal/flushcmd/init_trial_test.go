@@ -46,24 +46,6 @@ func TestInitPreviewsACompleteFile(t *testing.T) {
 	})
 }
 
-func TestInitWarnsOfTheTimeZone(t *testing.T) {
-	t.Parallel()
-	storetest.ForDatabases(t, storetest.Installed(), func(t *testing.T, database storetest.Database) {
-		if database.Kind != sqlfence.Postgres {
-			t.Skip("only PostgreSQL has a zone for each database")
-		}
-		fixture := application{
-			tables: "CREATE TABLE audit (id SERIAL, kind varchar(9), created_at timestamp NOT NULL)",
-			keys:   "XADD audit 1-1 kind a created_at 2026-01-01T00:00:00Z",
-		}.install(t, database)
-		name := fixture.selectText("SELECT current_database()")
-		storetest.Exec(t, fixture.db, "ALTER DATABASE "+name+" SET timezone = 'Asia/Tokyo'")
-
-		fixture.runInit("--keys", "audit", "--table", "audit", "--as", "queue").
-			Assert(t, cli.ExitOK, "Asia/Tokyo", "Review these warnings")
-	})
-}
-
 func TestInitRejectsAFileThatParksMostEntries(t *testing.T) {
 	t.Parallel()
 	fixture := application{
