@@ -101,7 +101,6 @@ func TestWarningsAboutThePool(t *testing.T) {
 	counter := flushtest.OneColumnMapping("t", flush.Int64, "n", flush.Int64)
 	text := flushtest.OneColumnMapping("t", flush.Int64, "name", flush.Text)
 	wallClock := flushtest.OneColumnMapping("t", flush.Int64, "wall", flush.Timestamp)
-	instant := flushtest.OneColumnMapping("t", flush.Int64, "instant", flush.Timestamp)
 	storedInUTC := flushtest.OneColumnMapping("t", flush.Int64, "wall", flush.Timestamp)
 	storedInUTC.Columns[0].StoredIn = "UTC"
 	statement := flush.Mapping{
@@ -140,11 +139,7 @@ func TestWarningsAboutThePool(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			flushtest.ForDatabases(t, []string{c.database}, func(t *testing.T, env *flushtest.Env) {
-				timeColumns := "wall DATETIME, instant TIMESTAMP NULL"
-				if env.Database.Kind == sqlfence.Postgres {
-					timeColumns = "wall timestamp, instant timestamptz"
-				}
-				env.Exec("CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT, name TEXT, other TEXT, " + timeColumns + ")")
+				env.Exec("CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT, name TEXT, other TEXT, wall DATETIME)")
 				sink, err := flush.NewSQL(openPool(env, c.options), cmp.Or(c.dialect, env.Database.Kind), env.Config.Mappings)
 				require.NoError(t, err)
 
