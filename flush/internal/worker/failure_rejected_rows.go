@@ -81,7 +81,9 @@ func (f *failure) isolateRejected(ctx context.Context, class dialect.Class) ([]p
 	case f.mayGetMissingRow(ctx, change, class):
 		return f.settleOnly(ctx, retry.ParentMissing, retry.Facts{Parent: batch.RowMayArrive})
 	case class == dialect.BadRow:
-		return f.settleOnly(ctx, retry.ValueInvalid, f.explainBadRow(ctx, change))
+		facts := f.explainBadRow(ctx, change)
+		f.noteRejectedNull(ctx, change, facts)
+		return f.settleOnly(ctx, retry.ValueInvalid, facts)
 	default: // a missing parent row may arrive, and an unclear error may go away
 		return f.settleOnly(ctx, retry.WriteRejected, f.explain(change, class, f.errorText()))
 	}

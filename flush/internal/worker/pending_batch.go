@@ -37,7 +37,8 @@ type pendingBatch struct {
 	delaysOutcome  bool // see the receipt
 	proxyRetries   int  // how often a write was repeated after a proxy's error, since the last one that committed
 
-	forParents *parents.Batch // set when the write begins
+	rejectedNulls []rejectedNull
+	forParents    *parents.Batch // set when the write begins
 }
 
 func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }

@@ -48,6 +48,7 @@ func (w *writer) writePart(ctx context.Context, b *pendingBatch, p part) (next [
 		fitting = w.sizer.CountFitting(p.changes)
 	}
 	rest := p.changes[fitting:]
+	b.parkRejectedNulls(p.changes[:fitting])
 
 	// Leave out the changes that must wait, except those that the transaction has to store in lockkeeper_parked.
 	changes := w.admitUnpaused(b.Batch, p.changes[:fitting])

@@ -1,0 +1,63 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// After a bad deploy, thousands of entries can lack the value of a NOT NULL column. Isolating each would take three
+// transactions, while valid entries wait. Once the database has rejected one, the others in its batch are therefore
+// parked untried, unless a trigger or a custom sink could supply their values.
+
+// A rejectedNull is a column in which the database has rejected a NULL.
+type rejectedNull struct {
+	route     *route.Route
+	cell      int         // the column's index in a table row
+	isCertain bool        // it rejects every NULL
+	facts     retry.Facts // the explanation of the first rejection
+}
+
+func (n *rejectedNull) occursIn(change *batch.Change) bool {
+	hasNull := func(row []any) bool { return row[n.cell] == nil }
+	return change.Route == n.route && slices.ContainsFunc(change.TableRows(), hasNull)
+}
+
+// noteRejectedNull records the column that facts blames, if it was NULL in the consumed entry that has failed.
+func (f *failure) noteRejectedNull(ctx context.Context, change *batch.Change, facts retry.Facts) {
+	r, name := change.Route, facts.Bad.Column
+	if !change.IsConsumed() || !r.InsertsRows() || f.writer.sink.MayEditRows || !strings.Contains(f.errorText(), name) {
+		return
+	}
+	// With a merge rule, the result depends on the stored row.
+	i := slices.IndexFunc(r.Table.Columns, func(c dialect.Column) bool { return c.Name == name && c.Merge == "" })
+	null := rejectedNull{route: r, cell: len(r.Table.Key) + i, facts: facts}
+	isKnown := func(known rejectedNull) bool { return known.route == r && known.cell == null.cell }
+	if i < 0 || !null.occursIn(change) || slices.ContainsFunc(f.batch.rejectedNulls, isKnown) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	db := f.writer.sink.SQL
+	rules, err := db.Tables.ReadNullRules(ctx, db.DB, r.Table)
+	null.isCertain = err == nil && rules[name].IsNotNull && !rules[name].MayBeFilled
+	f.batch.rejectedNulls = append(f.batch.rejectedNulls, null)
+}
+
+// parkRejectedNulls parks the entries that the database is certain to reject.
+func (b *pendingBatch) parkRejectedNulls(changes []batch.Change) {
+	for _, null := range b.rejectedNulls {
+		for i := range changes {
+			if null.isCertain && null.occursIn(&changes[i]) {
+				retry.Apply(&changes[i], retry.ValueInvalid, null.facts)
+			}
+		}
+	}
+}
