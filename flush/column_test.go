@@ -257,6 +257,7 @@ func TestStoredInConvertsTimesToColumnZone(t *testing.T) {
 		m.Follow = false
 		m.Absent = ""
 		m.Values, m.Columns = m.Columns[:1], nil
+		m.NoRow = flush.NoRowDrop
 		m.SQL = []string{"UPDATE visit SET wall = :wall WHERE id = :id"}
 		env.EditMappings(m)
 		env.Do("HSET", "new:1", "wall", "2026-03-02T03:00:00Z")

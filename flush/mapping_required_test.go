@@ -134,7 +134,7 @@ func TestOverwritingListRequiresOldest(t *testing.T) {
 
 		{name: "left", edit: func(m *flush.Mapping) { m.Each.Oldest = flush.Left }},
 		{name: "right", edit: func(m *flush.Mapping) { m.Each.Oldest = flush.Right }},
-		{name: "copy", edit: func(m *flush.Mapping) { m.Take = false }},
+		{name: "copy", edit: func(m *flush.Mapping) { m.Take, m.Missing = false, flush.Keep }},
 		{name: "insert", edit: func(m *flush.Mapping) { m.Write = flush.Insert }},
 		{name: "append", edit: func(m *flush.Mapping) { m.Key = nil }},
 		{name: "sum", edit: func(m *flush.Mapping) { m.Columns[0].Merge = flush.Add }},
@@ -266,7 +266,7 @@ func checkTableCase(t *testing.T, tt tableCase, m flush.Mapping, setting string,
 		answer(&stated)
 		env.EditMappings(stated)
 		env.Resume(pauses[0].Table)
-		env.PassUntilIdle(env.NewSession())
+		env.PassUntilFlushed(env.NewSession())
 		env.AssertRows(count, "1")
 	}, m)
 }

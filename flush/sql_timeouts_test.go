@@ -187,6 +187,7 @@ func TestFlushContinuesIfTimeoutsAreRefused(t *testing.T) {
 // rowLockMappings returns the three ways to add the fields of the hash n to the table counts on MySQL or MariaDB.
 func rowLockMappings() map[string]flush.Mapping {
 	withSQL := viewsWithFunc(nil)
+	withSQL.NoRow = flush.NoRowDrop
 	withSQL.SQL = []string{"UPDATE counts SET n = n + :n WHERE id = :id"}
 	withFunc := viewsWithFunc(func(ctx context.Context, tx *sql.Tx, entries []flush.Entry) error {
 		for _, entry := range entries {

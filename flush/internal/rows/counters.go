@@ -29,7 +29,8 @@ func (m *Mapper) ReadsValue(i int) bool {
 	case fromScore, fromValuePart:
 		return true
 	case fromField:
-		return !c.IsGenerated
+		namesElement := m.columns[i].isFilledByOther && (c.Field == "position" || c.Field == elementName)
+		return !c.IsGenerated && !namesElement
 	case fromPayload:
 		return !isOfMember
 	case fromNamePart:

@@ -301,7 +301,7 @@ func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 		},
 		{
 			Keys: "latest", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Oldest: flush.Left}, Take: true,
-			Table: "latest", Key: id, Columns: post,
+			Table: "latest", Key: id, Columns: flushtest.Overwritten("post int64"),
 		},
 		{
 			Keys: "carts", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Path: "items"}, Take: true,
