@@ -43,7 +43,7 @@ func (m *Mapping) requireMerge(errs *problems, mapper *rows.Mapper) {
 		at := c.at("merge")
 		at.IsMissing = true
 		errs.addf(at, "a consumed number needs merge: set merge: add if it is a delta, as with INCR, "+
-			"or merge: replace if it is the new value, as with SET (Column.Overwrite in Go); "+
+			"or merge: replace (the former default) if it is the new value, as with SET (Column.Overwrite in Go); "+
 			"for a running total, use follow: true instead of take, which restarts it at 0")
 	}
 }
@@ -82,7 +82,7 @@ func (m *Mapping) requireAbsent(errs *problems, mapper *rows.Mapper) {
 	if len(erasable) > 0 {
 		errs.addf(setting.Missing("absent"), "a missing field would erase the stored value of %s: "+
 			"set absent: keep if a hash may hold only some of its fields, as after HINCRBY on an expired key, "+
-			"or absent: null if removing a field should clear its column", strings.Join(erasable, ", "))
+			"or absent: null (the former default) if removing a field should clear its column", strings.Join(erasable, ", "))
 	}
 }
 
@@ -93,7 +93,7 @@ func (m *Mapping) requireMissing(errs *problems) {
 	if m.Missing == "" && withDelete.deletesEntries() && withDelete.Check() == nil {
 		errs.addf(setting.Missing("missing"), "an entry that is removed from Redis would keep its row: "+
 			"set missing: delete if Redis holds all the rows and its keys don't expire, "+
-			"or missing: keep if rows should outlive their entries")
+			"or missing: keep (the former default) if rows should outlive their entries")
 	}
 }
 
@@ -102,6 +102,6 @@ func (m *Mapping) requireNoRow(errs *problems) {
 	if m.Take && m.NoRow == "" && m.keyedUpdate() != nil {
 		errs.addf(setting.Missing("no_row"), "an entry would be lost if the UPDATE finds no row: "+
 			"set no_row: park if the row may be committed later and has a unique key, "+
-			"or no_row: drop to discard the entry, as for a deleted row")
+			"or no_row: drop (the former default) to discard the entry, as for a deleted row")
 	}
 }

@@ -102,8 +102,13 @@ func (u buffer) mappings() []flush.Mapping {
 		return []flush.Mapping{{Keys: "visits", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "visits", Write: flush.Insert,
 			Columns: []flush.Column{{Name: "article", Type: flush.Int64}, {Name: "path", Type: flush.Text}, {Name: "millis", Type: flush.Int64}}}}
 	case hashWithSQL:
-		return []flush.Mapping{{Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Name: "articles",
-			Values: append(id, flush.Column{Name: "views", Field: "value", Type: flush.Int64}), NoRow: flush.NoRowDrop, SQL: []string{"UPDATE articles SET views = views + :views WHERE id = :id"}}}
+		m := flush.Mapping{Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Name: "articles",
+			Values: append(id, flush.Column{Name: "views", Field: "value", Type: flush.Int64}), SQL: []string{"UPDATE articles SET views = views + :views WHERE id = :id"}}
+		if m.Check() != nil { // a -baseline release may reject the setting that this one requires
+			m.NoRow = flush.NoRowDrop
+		}
+
+		return []flush.Mapping{m}
 	case largeStream:
 		return []flush.Mapping{{Keys: "log:{id}", Source: flush.Streams, Scan: time.Hour, Table: "log", Create: true, Key: id,
 			Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "body", Type: flush.Text}}}}

@@ -39,7 +39,7 @@ func (p *plan) requireWrite() error {
 	}
 	return setting.Missing("write").Wrap(schemaError{fmt.Errorf("the table generates its key %q, so the mapping needs write: "+
 		"set write: update if the application inserts the rows, "+
-		"or write: upsert to insert a row for each unknown or deleted ID", p.dbColumns[i].name)})
+		"or write: upsert (the former default) to insert a row for each unknown or deleted ID", p.dbColumns[i].name)})
 }
 
 // randomIDCall matches a call such as gen_random_uuid(), uuid_generate_v4(), sys_guid() or randomblob(16).
@@ -119,5 +119,5 @@ func (s *Statements) askForStoredIn(indexes []int, zone localZone) error {
 func askForStoredIn(column string, zone localZone) error {
 	return schemaError{fmt.Errorf("%s has no time zone, and the database's is %s, so it needs stored_in: "+
 		"name the application's zone if it stores local times, as in stored_in: Asia/Shanghai, "+
-		"or set stored_in: UTC if it stores UTC", column, zone.name)}
+		"or set stored_in: UTC (the former default) if it stores UTC", column, zone.name)}
 }
