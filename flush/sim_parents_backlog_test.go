@@ -50,6 +50,7 @@ func (w *parentWorld) drawBacklogJob() *parentJob {
 		orders.Table = "orders"
 		orders.NoRow = oneOf(w.rng, NoRowPark, NoRowDrop)
 		orders.Key, orders.Columns = orders.Values[:1], orders.Values[1:]
+		orders.Columns[0].Overwrite = true
 		orders.Values, orders.SQL = nil, nil
 	}
 
