@@ -41,7 +41,7 @@
 // Each sys_*.go file adapts one library. The scenarios are split between the coordinator (scen_*.go) and the workers
 // (work_*.go), which are child processes of the same program. The command requires Linux.
 //
-// For contributors, the Go benchmark BenchmarkUncontended compares an uncontended lock with raw commands:
+// For contributors, the Go benchmarks BenchmarkUncontended and BenchmarkSentinel compare free locks with raw commands:
 //
 //	make bench
 package main
