@@ -91,15 +91,15 @@ func parseReplication(info string) (p Primary) {
 }
 
 func parseReplica(line string) Replica {
-	f := make(map[string]string)
-	for pair := range strings.SplitSeq(line, ",") {
-		name, value, _ := strings.Cut(pair, "=")
-		f[name] = value
+	line = "," + line // so that a comma precedes every name
+	field := func(name string) string {
+		_, rest, _ := strings.Cut(line, ","+name+"=")
+		value, _, _ := strings.Cut(rest, ",")
+		return value
 	}
-
 	return Replica{
-		Addr: f["ip"] + ":" + f["port"], Online: IsOnline(f["state"]),
-		Offset: parseInt(f["offset"]), Lag: time.Duration(parseInt(f["lag"])) * time.Second,
+		Addr: field("ip") + ":" + field("port"), Online: IsOnline(field("state")),
+		Offset: parseInt(field("offset")), Lag: time.Duration(parseInt(field("lag"))) * time.Second,
 	}
 }
 

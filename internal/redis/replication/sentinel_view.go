@@ -23,7 +23,7 @@ func (w Watched) time(f string) time.Duration {
 }
 
 func (w Watched) hasFlag(flag string) bool {
-	return slices.Contains(strings.Split(w["flags"], ","), flag)
+	return strings.Contains(","+w["flags"]+",", ","+flag+",")
 }
 
 func (w Watched) isUp() bool {
@@ -61,7 +61,11 @@ type View struct {
 // doesn't count as promoted yet.
 func (v View) chosen(p Primary) Watched {
 	for _, w := range v.Replicas {
-		if r, _ := p.find(w); w.hasFlag("promoted") && !r.HasWrite {
+		if !w.hasFlag("promoted") {
+			continue
+		}
+
+		if r, _ := p.find(w); !r.HasWrite {
 			return w
 		}
 	}
@@ -214,8 +218,9 @@ func (vs Views) AllHaveWrite(p Primary) bool {
 
 // find returns the primary's record of the replica that Sentinel lists as w.
 func (p Primary) find(w Watched) (r Replica, connected bool) {
+	addr := w.addr()
 	for _, one := range p.Replicas {
-		if one.Addr == w.addr() && (!connected || one.HasWrite) { // a dead connection may still be listed
+		if one.Addr == addr && (!connected || one.HasWrite) { // a dead connection may still be listed
 			r, connected = one, true
 		}
 	}
