@@ -11,7 +11,7 @@ import (
 type lockBatchers struct {
 	acquire, release *transport.Batcher
 	confirm          transport.ReplicatedBatcher // see renewOnReplicas
-	releaseAgain     transport.ReplicatedBatcher // see releaseOnNewPrimary
+	releaseAgain     transport.ReplicatedBatcher // see sentRelease.repeatLocked
 }
 
 // clientBatchers has the batchers for each kind of lock. A sharer is a reader or a holder of a semaphore. On a single

@@ -97,6 +97,7 @@ func (c *Client) beginClose(ctx context.Context, isHurried bool) (leases []*Leas
 	}
 
 	c.closed = true
+	close(c.closing)
 	c.tasks.RefuseCalls()
 	now := c.clock.Now()
 	c.shutdown = shutdown{

@@ -234,7 +234,7 @@ func (r *release) send(ctx context.Context) error {
 			now = c.clock.Now()
 			step = machine.Resume(now)
 		case core.Freed:
-			h.releaseOnNewPrimary(ctx)
+			h.checkRelease(ctx)
 			return nil
 		case core.NotHeld:
 			return l.changeEndToLoss(r.hooks)
@@ -451,7 +451,7 @@ func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *u
 	u.send = func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
 		reply, err := u.sendRelease(ctx, deadline)
 		if reply.IsReleased {
-			h.releaseOnNewPrimary(ctx)
+			h.checkRelease(ctx)
 		}
 
 		return reply, err

@@ -42,6 +42,7 @@ type LeaseState struct {
 
 	terms          Terms
 	interval       time.Duration // from the grant to the first renewal
+	requestedAt    Instant       // when the request that obtained the hold was sent
 	confirmedUntil Instant       // the end of validity according to the server's replies
 	maxHoldEnd     Instant       // when the turn reaches its HoldLimit
 	until          Instant       // the end of validity: the earlier of the two
@@ -55,7 +56,7 @@ type LeaseState struct {
 
 // NewLeaseState describes a hold that was granted after sent. Renewals request terms.
 func NewLeaseState(terms, granted Terms, sent Instant) LeaseState {
-	l := LeaseState{terms: terms, interval: granted.renewInterval(), maxHoldEnd: Never, at: -1}
+	l := LeaseState{terms: terms, interval: granted.renewInterval(), requestedAt: sent, maxHoldEnd: Never, at: -1}
 	l.trims.longestTTL = terms.TTL
 	l.confirmedUntil = granted.Until(sent)
 	l.until = l.confirmedUntil
@@ -88,6 +89,9 @@ func (l *LeaseState) fixedEnd() Instant {
 
 	return l.maxHoldEnd
 }
+
+// RequestedAt returns when the request that obtained the hold was sent.
+func (l *LeaseState) RequestedAt() Instant { return l.requestedAt }
 
 // Until returns when validity ends unless a renewal succeeds or the limit is moved.
 func (l *LeaseState) Until() Instant { return l.until }

@@ -107,11 +107,13 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *script.Script, keys
 		}
 
 		if errors.Is(err, ErrCantWait) {
+			r.tenure.observe(Primary{})
 			r.warn(err)
 			return reply, nil
 		}
 
 		if errors.Is(err, errReplaced) {
+			r.tenure.observe(Primary{})
 			failoverErr = err
 		}
 

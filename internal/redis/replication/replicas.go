@@ -83,6 +83,7 @@ type Replicas struct {
 	needsRunID bool // scripts must read the run ID, by which Sentinel identifies a server
 
 	guessed atomic.Bool // see guessPlan
+	tenure  tenure
 
 	mu    sync.Mutex
 	plans map[uint16]waitPlan // by hash slot
@@ -142,6 +143,10 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 
 	if err == nil {
 		primary, err = r.confirm(ctx, keys[0], plan, primary, need)
+	}
+
+	if err == nil && r.sentinels != nil {
+		r.tenure.observe(primary)
 	}
 
 	if errors.Is(err, errReplaced) {

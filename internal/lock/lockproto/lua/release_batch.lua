@@ -39,7 +39,7 @@ if redis.call('EXISTS', unpack(queueKeys)) == 0 then
     redis.call('DEL', unpack(releasedKeys))
   end
 
-  -- With Sentinel, every release is repeated, and normally finds nothing left to remove.
+  -- Around a Sentinel failover, releases are repeated, and most find nothing left to remove.
   if #notHeldIndexes > 0 and redis.call('EXISTS', unpack(notHeldWaitersKeys)) == 0 then
     -- include: now.lua
     local notHeldReply = {now}
