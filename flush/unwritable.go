@@ -12,7 +12,7 @@ import (
 
 // A config file can be deployed before its migration. The first change would pause the mapping, but a quiet job would
 // look healthy until then. The active worker therefore probes its statements, and reports missing tables and columns. It
-// only reports them: a pause would also hold up the mappings that come after this one.
+// only reports them: a pause would also delay the mappings that come after this one.
 //
 // Other rejections prove too little. For example, a statement may rely on a role that an earlier one switches to.
 

@@ -26,3 +26,18 @@ func (a *Attempt) Commit() {
 		}
 	}
 }
+
+// ReportTo passes the results on to those of an enclosing attempt, whose changes user code has edited. outer[i] is the
+// result for a.Changes[i]. One change may have become several, and has to wait if any of those does.
+func (a *Attempt) ReportTo(outer []*Change) {
+	mustWait := make(map[*Change]bool)
+	for i, result := range outer {
+		if mustWait[result] {
+			continue
+		}
+		result.fate = a.Results[i].fate
+		if result.fate.Action == Wait {
+			mustWait[result] = true
+		}
+	}
+}

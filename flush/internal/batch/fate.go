@@ -39,12 +39,12 @@ const (
 	// These changes are sent to their tables, and the write reports the reason.
 	NoObstacle Why = iota // Undecided or Write
 	SameValues            // Write: the row already has these values
-	SkippedRow            // Wait: its row is locked, or so is the change that may insert the row
+	LockedRow             // Wait: its row is locked, or so is the change that may insert the row
 	MissingRow            // Wait, Park or Drop: there is no row to update
 
 	// These changes aren't sent to their tables.
-	LockedRow     // Wait: for a lock, for its next retry, or for an older entry with the same Target
-	BehindEntry   // Wait: for an older entry with one of its SharedRows
+	BlockedRow    // Wait: for a lock, for its next retry, or behind an older entry of its mapping
+	BehindEntry   // Wait: behind an older entry for one of its SharedRows, from any mapping
 	PausedMapping // Wait
 	MissingParent // Wait, Park or Drop: a foreign key refers to a missing row
 	Rejected      // Wait or Park: the database has rejected it for a cause that may be temporary
@@ -63,7 +63,14 @@ func (c *Change) Assign(fate Fate) { c.fate = fate }
 func (c *Change) Is(action Action, why Why) bool { return c.fate.Action == action && c.fate.Why == why }
 
 // IsForTable reports whether the change is sent to its mapping's table.
-func (c *Change) IsForTable() bool { return c.fate.Why <= MissingRow }
+func (c *Change) IsForTable() bool {
+	switch c.fate.Why {
+	case NoObstacle, SameValues, LockedRow, MissingRow:
+		return true
+	default:
+		return false
+	}
+}
 
 // AltersRow reports whether the change alters its table, provided that its transaction commits.
 func (c *Change) AltersRow() bool { return c.fate.Why == NoObstacle }

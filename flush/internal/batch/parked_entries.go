@@ -58,7 +58,7 @@ func (c *Change) hasMergeableFate() bool {
 	case Wait:
 		// With BehindEntry, the older record would carry it past the entry that it waits for. The attempts to find a
 		// missing row are limited, and the entry would inherit the count of the older one.
-		return c.fate.Why == SkippedRow || c.fate.Why == LockedRow
+		return c.fate.Why == LockedRow || c.fate.Why == BlockedRow
 	case Park:
 		hasErrorCode := c.fate.Cause.Code != "" && c.fate.Why != InDoubt
 		return hasErrorCode || c.fate.Why == MissingRow

@@ -36,7 +36,7 @@ func TestCauseDecidesWhetherParkedIncrementsMerge(t *testing.T) {
 		fate batch.Fate
 		want bool
 	}{
-		"locked row":               {fate: batch.Fate{Action: batch.Wait, Why: batch.SkippedRow}, want: true},
+		"locked row":               {fate: batch.Fate{Action: batch.Wait, Why: batch.LockedRow}, want: true},
 		"rejected by the database": {fate: parked(batch.InvalidValue, "23514"), want: true},
 		"no row to update":         {fate: parked(batch.MissingRow, ""), want: true},
 		"written":                  {fate: batch.Fate{Action: batch.Write}},

@@ -56,7 +56,7 @@ func (b *Batch) waitIfUnfinished(change *Change) {
 		return
 	}
 	switch {
-	case change.Is(Wait, SkippedRow):
+	case change.Is(Wait, LockedRow):
 		b.WaitForLock(change)
 	case change.Is(Wait, MissingRow):
 		b.Wait(change)

@@ -63,7 +63,7 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 	return p.plan, p.planSurplus(ctx)
 }
 
-// findInserters finds the updates without a row that a worker would hold back for another mapping's pending inserts.
+// findInserters finds the updates without a row that would wait for another mapping's pending inserts.
 // They still count as parked or dropped, because the plan doesn't know which rows will arrive. But the usual advice is
 // replaced, because an upsert would take the place of those inserts.
 func (p *planner) findInserters() {

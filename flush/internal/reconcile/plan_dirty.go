@@ -16,7 +16,7 @@ import (
 //
 //   - The job's dirty set.
 //   - Its waiting set, for keys that await a retry, for example because of a locked row or a missing parent row.
-//   - A mapping's held set, for keys that were set aside while it was paused.
+//   - A mapping's held set, for keys that wait while it is paused.
 //   - A mapping's Changed set, in which the application lists the keys that it has changed.
 //
 // To plan a key is to add to the plan what a worker would write for it. groupMarks divides each page into whole keys,
@@ -49,7 +49,7 @@ func (p *planner) planDirty(ctx context.Context) error {
 	return nil
 }
 
-// countPaused counts the dirty keys that a worker would set aside because their mapping is paused.
+// countPaused counts the dirty keys that would wait because their mapping is paused.
 func (p *planner) countPaused(page ledger.Page) {
 	for _, m := range page.Marks {
 		r, _ := p.Job.Routes.Match(m.Key)
@@ -59,7 +59,7 @@ func (p *planner) countPaused(page ledger.Page) {
 	}
 }
 
-// planHeldSet plans the keys that a worker has already set aside for a mapping.
+// planHeldSet plans the keys that already wait for a mapping to resume.
 func (p *planner) planHeldSet(ctx context.Context, r *route.Route) error {
 	countAll := func(page ledger.Page) { p.tables[r.Name].Held += len(page.Marks) }
 	return p.planSet(ctx, p.Job.Keys.Held(r.Name), countAll)

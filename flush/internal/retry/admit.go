@@ -12,7 +12,7 @@ import (
 // Suppose that entry 1 sets user 7's name, and waits because the row is locked. Entry 2 for the same user then waits
 // too, unless entry 1 is in the same transaction. Other users are unaffected.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
-	l.order.addUnstored(changes)
+	l.order.addUnstored(changes) // newer entries must wait behind those that the transaction is about to store
 	inserts := make(insertCache)
 	for i := range changes {
 		changes[i].Outlook.IsBehindInsert = l.followsWaitingInsert(&changes[i], inserts, now)
@@ -22,9 +22,11 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		return changes
 	}
 
-	forTx := make([]batch.Change, 0, len(changes))
+	// A waiting entry that the transaction writes, parks or drops delays no later one. resolved tracks that for the
+	// rows of one mapping, and admitted for the shared rows.
 	resolved := make(resolvedEntries)
-	admitted := make(map[int64]bool) // the entries of l.order that the transaction writes, parks or drops
+	admitted := make(map[int64]bool)
+	forTx := make([]batch.Change, 0, len(changes))
 	for i := range changes {
 		change := &changes[i]
 		if event, mustWait := l.findObstacle(b, change, resolved, admitted, now); mustWait {
@@ -51,6 +53,8 @@ func (l *WaitList) findObstacle(
 		return 0, false // it can't overtake a write
 	}
 	isBlocked := l.isBlocked(b, change, resolved, now)
+
+	// If such an entry waited for a shared row instead, the rest of its list would overtake it.
 	keepsPlaceInList := isBlocked && !change.Route.NamesOneRow() && !change.WaitsWithList()
 	if !keepsPlaceInList && l.order.oldestAhead(change, admitted) != 0 {
 		return WouldOvertake, true

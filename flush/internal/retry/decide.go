@@ -15,18 +15,18 @@ type Event uint8
 
 // The events.
 const (
-	// These keep a change from being sent to its table. A failed transaction can cause the last three too.
+	// These keep a change from being sent to its table.
 	MayBeWritten  Event = iota // Redis was restored, so the database may already have the entry
 	DropRequested              // an operator has asked to drop the parked entry
-	WouldOvertake              // an older entry for one of its batch.Change.SharedRows is waiting
-	MappingPaused
-	ValueInvalid // the mapping or the database can't accept its values
-	RowBlocked   // it needs a locked row, an older entry for its target is waiting, or its retry isn't due
+	MappingPaused              // by an operator, or because its table rejects every row
+	ValueInvalid               // the mapping or the database can't accept its values
+	RowBlocked                 // it has failed on a lock, its retry isn't due, or it follows a waiting entry of its mapping
+	WouldOvertake              // an older entry waits for a row that mappings share (batch.Change.SharedRows)
 
 	// The write reports these. They take effect if its transaction commits.
 	RowWritten
 	RowUnchanged
-	RowLocked
+	RowLocked       // the write has skipped its row
 	RowMissing      // an update has found no row
 	SomeRowsMissing // an update of several rows has found only some
 
@@ -70,15 +70,17 @@ const (
 // Apply gives a change the fate that Decide chooses.
 func Apply(c *batch.Change, e Event, f Facts) { c.Assign(Decide(c, e, f)) }
 
-// Decide returns the fate of a change after an event. It is the only place that chooses between writing, waiting,
-// parking and dropping.
+// Decide returns the fate of a change after an event. Every choice between writing, waiting, parking and dropping is
+// made here.
 //
-// Suppose that a follow and then an unfollow are consumed, and the application has locked the follow's row. RowLocked
-// makes the follow wait. The unfollow deletes the row that the follow inserts, so WouldOvertake makes it wait too.
-// Both are stored in lockkeeper_parked, and are retried in that order until the lock is gone (WaitList.Admit).
+// Suppose that a follow and then an unfollow are consumed, and the application has locked the follow's row. The follow
+// waits, after RowLocked if the write can skip the row, or after RowBlocked if its transaction fails. The unfollow
+// deletes the row that the follow inserts, so WouldOvertake makes it wait too. The write reports that event if both are
+// in one transaction (sink/waiting_rows.go), and WaitList.Admit does so in later ones. Both entries are stored in
+// lockkeeper_parked, and are retried in their order until the lock is gone.
 func Decide(c *batch.Change, e Event, f Facts) batch.Fate {
 	if !c.IsForTable() && e != MayBeWritten {
-		return c.Fate() // no write is planned that the event could prevent
+		return c.Fate() // an earlier decision not to write it stands
 	}
 
 	switch e {
@@ -93,13 +95,13 @@ func Decide(c *batch.Change, e Event, f Facts) batch.Fate {
 	case ValueInvalid:
 		return park(batch.InvalidValue, f.Bad, f.Code)
 	case RowBlocked:
-		return wait(batch.LockedRow)
+		return wait(batch.BlockedRow)
 	case RowWritten:
 		return batch.Fate{Action: batch.Write}
 	case RowUnchanged:
 		return batch.Fate{Action: batch.Write, Why: batch.SameValues}
 	case RowLocked:
-		return wait(batch.SkippedRow)
+		return wait(batch.LockedRow)
 	case RowMissing:
 		return withoutRow(c, f)
 	case SomeRowsMissing:
@@ -122,7 +124,7 @@ func withoutRow(c *batch.Change, f Facts) batch.Fate {
 	mayDrop := c.Outlook.MayDrop || (c.Route.DropsWithoutRow && f.HasFoundRow)
 	switch {
 	case c.Outlook.IsBehindInsert:
-		return wait(batch.SkippedRow)
+		return wait(batch.LockedRow)
 	case c.Outlook.Row == batch.RowMayArrive:
 		return wait(batch.MissingRow)
 	case c.Outlook.Row == batch.RowMayBeParked, !mayDrop:
@@ -137,7 +139,7 @@ func withoutRow(c *batch.Change, f Facts) batch.Fate {
 func withoutSomeRows(c *batch.Change) batch.Fate {
 	switch {
 	case c.Outlook.IsBehindInsert:
-		return wait(batch.SkippedRow)
+		return wait(batch.LockedRow)
 	case c.Route.DropsWithoutRow && c.Outlook.Row == batch.RowIsGone:
 		return batch.Fate{Action: batch.Write}
 	default:

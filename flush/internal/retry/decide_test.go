@@ -53,10 +53,10 @@ func TestDecide(t *testing.T) {
 		"pause keeps a drop":            {event: MappingPaused, before: drop(batch.Requested), want: drop(batch.Requested)},
 		"invalid value":                 {event: ValueInvalid, want: parked(batch.InvalidValue), wantReason: "given"},
 		"invalid value keeps a drop":    {event: ValueInvalid, before: drop(batch.Requested), want: drop(batch.Requested)},
-		"blocked":                       {event: RowBlocked, want: wait(batch.LockedRow)},
+		"blocked":                       {event: RowBlocked, want: wait(batch.BlockedRow)},
 		"written":                       {event: RowWritten, want: written},
 		"unchanged":                     {event: RowUnchanged, want: batch.Fate{Action: batch.Write, Why: batch.SameValues}},
-		"locked":                        {event: RowLocked, want: wait(batch.SkippedRow)},
+		"locked":                        {event: RowLocked, want: wait(batch.LockedRow)},
 
 		"no row": {
 			event: RowMissing, facts: Facts{HasFoundRow: true}, want: parked(batch.MissingRow), wantReason: batch.NoRowAdvice,
@@ -71,7 +71,7 @@ func TestDecide(t *testing.T) {
 			event: RowMissing, route: dropsUpdates, outlook: batch.Outlook{MayDrop: true}, want: drop(batch.MissingRow),
 		},
 		"no row, insert is locked": {
-			event: RowMissing, outlook: batch.Outlook{MayDrop: true, IsBehindInsert: true}, want: wait(batch.SkippedRow),
+			event: RowMissing, outlook: batch.Outlook{MayDrop: true, IsBehindInsert: true}, want: wait(batch.LockedRow),
 		},
 		"no row, insert is pending": {
 			event: RowMissing, outlook: batch.Outlook{MayDrop: true, Row: batch.RowMayArrive}, want: wait(batch.MissingRow),
@@ -87,7 +87,7 @@ func TestDecide(t *testing.T) {
 			event: SomeRowsMissing, route: dropsUpdates, outlook: batch.Outlook{Row: batch.RowMayArrive},
 		},
 		"some rows, insert is locked": {
-			event: SomeRowsMissing, route: dropsUpdates, outlook: batch.Outlook{IsBehindInsert: true}, want: wait(batch.SkippedRow),
+			event: SomeRowsMissing, route: dropsUpdates, outlook: batch.Outlook{IsBehindInsert: true}, want: wait(batch.LockedRow),
 		},
 
 		"rejected entry": {event: WriteRejected, want: parked(batch.Rejected), wantReason: "given"},

@@ -85,7 +85,7 @@ func (l *WaitList) RecordRejectedCommit(changes []batch.Change, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range changes {
 		change := &changes[i]
-		if wasLocked := change.Is(batch.Wait, batch.SkippedRow) && !change.Outlook.IsBehindInsert; wasLocked {
+		if wasLocked := change.Is(batch.Wait, batch.LockedRow) && !change.Outlook.IsBehindInsert; wasLocked {
 			// The delay normally grows with the number of waiting rows. Here, the row gets only the minimum.
 			const noDelayPerRow = 0
 			l.countConflict(change, noDelayPerRow, now)

@@ -36,7 +36,7 @@ func TestStarvingRowWaitsLongerEachTime(t *testing.T) {
 	}
 }
 
-func TestRepeatedConflictsPostponeWholeTable(t *testing.T) {
+func TestRepeatedConflictsMakeWholeTableWait(t *testing.T) {
 	f := newFixture()
 	other := *f.dirtyRow(9)
 

@@ -23,10 +23,10 @@ type rowOrder struct {
 
 // An orderedEntry is a waiting entry that newer ones must not overtake.
 type orderedEntry struct {
-	route      *route.Route
-	rows       []string
-	waitsAlone bool      // otherwise, it only delays the entries of opposite mappings
-	keptUntil  time.Time // set for a parked entry with automatic retries
+	route     *route.Route
+	rows      []string
+	delaysAll bool      // otherwise, it only delays the entries of opposite mappings
+	keptUntil time.Time // set for a parked entry with automatic retries
 }
 
 func newRowOrder(isPaused func(mapping string) bool) rowOrder {
@@ -35,11 +35,11 @@ func newRowOrder(isPaused func(mapping string) bool) rowOrder {
 
 // add records that a consumed entry waits under the given ID.
 func (o *rowOrder) add(id int64, change *batch.Change) {
-	entry := orderedEntry{route: change.Route, rows: change.OpposedRows(), waitsAlone: change.WaitsForSharedRow()}
-	if entry.waitsAlone {
+	entry := orderedEntry{route: change.Route, rows: change.OpposedRows(), delaysAll: change.WaitsForSharedRow()}
+	if entry.delaysAll {
 		entry.rows = change.SharedRows()
 	}
-	if len(entry.rows) == 0 || o.entries[id].waitsAlone {
+	if len(entry.rows) == 0 || o.entries[id].delaysAll {
 		return
 	}
 	o.remove(id)
@@ -75,8 +75,8 @@ func (o *rowOrder) delaysOpposite(id int64) bool {
 // yield lets other mappings overtake the given entries, except for their opposites.
 func (o *rowOrder) yield(ids []int64) {
 	for _, id := range ids {
-		if entry := o.entries[id]; entry.waitsAlone {
-			entry.waitsAlone = false
+		if entry := o.entries[id]; entry.delaysAll {
+			entry.delaysAll = false
 			o.entries[id] = entry
 		}
 	}
@@ -137,7 +137,7 @@ func (o *rowOrder) oldestAhead(change *batch.Change, admitted map[int64]bool) in
 			return false
 		}
 		other := o.entries[id]
-		if !other.waitsAlone && !slices.Contains(change.Route.Opposites, other.route) {
+		if !other.delaysAll && !slices.Contains(change.Route.Opposites, other.route) {
 			return false
 		}
 		return other.route == change.Route || !o.isPaused(other.route.Name)

@@ -62,7 +62,7 @@ func (l *WaitList) keepDirty(b *batch.Batch, change *batch.Change, now time.Time
 	if change.WaitsForInsert() {
 		l.recordMissingParent(change)
 	}
-	if change.Is(batch.Wait, batch.LockedRow) && (l.isRowWaiting(change) || l.IsTableLocked(change.Route, now)) {
+	if change.Is(batch.Wait, batch.BlockedRow) && (l.isRowWaiting(change) || l.IsTableLocked(change.Route, now)) {
 		b.WaitForLock(change)
 		return
 	}

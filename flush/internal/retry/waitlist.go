@@ -83,7 +83,7 @@ func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
 func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 	for i := range changes {
 		change := &changes[i]
-		if change.Is(batch.Wait, batch.SkippedRow) {
+		if change.Is(batch.Wait, batch.LockedRow) {
 			l.recordSkipped(change, now)
 		}
 

@@ -148,7 +148,7 @@ func (t *transaction) writeFirstThenRest(ctx context.Context, limits Limits) err
 	if err := t.apply(ctx, t.changes[:1], locking); err != nil {
 		return err
 	}
-	if first := &t.changes[0]; first.Is(batch.Wait, batch.SkippedRow) {
+	if first := &t.changes[0]; first.Is(batch.Wait, batch.LockedRow) {
 		// The first change wasn't written, and later changes to its row must not overtake it.
 		return t.db.TableError(first.Route.Name, dialect.ErrBusy)
 	}

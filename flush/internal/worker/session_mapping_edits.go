@@ -151,7 +151,7 @@ func (s *Session) markMissingFixedKeys(ctx context.Context) error {
 	return nil
 }
 
-// requeueHeldMarks returns the marks that were set aside during a pause to the dirty set. It does so for each mapping
+// requeueHeldMarks returns the marks that have waited during a pause to the dirty set. It does so for each mapping
 // that the previous worker had, and for each one that is paused.
 func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings, pauses []ledger.Pause) error {
 	mappings := slices.Sorted(maps.Keys(previous.SettingsHashes))

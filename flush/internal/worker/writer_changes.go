@@ -113,12 +113,13 @@ func (w *writer) admitUnpaused(b *batch.Batch, changes []batch.Change) []batch.C
 	var forTx []batch.Change
 	for _, change := range changes {
 		mapping := change.Route.Name
-		if !change.IsConsumed() && w.pauser.paused[mapping] {
+		isPausedKey := !change.IsConsumed() && w.pauser.paused[mapping]
+		if isPausedKey || (change.IsConsumed() && w.broken[mapping]) {
+			retry.Apply(&change, retry.MappingPaused, retry.Facts{})
+		}
+		if isPausedKey {
 			b.MoveMark(w.job.Keys.Held(mapping), change.Mark)
 			continue
-		}
-		if change.IsConsumed() && w.broken[mapping] {
-			retry.Apply(&change, retry.MappingPaused, retry.Facts{})
 		}
 		forTx = append(forTx, change)
 	}
