@@ -38,14 +38,8 @@ func newGate(runner *Runner) *gate {
 
 // canSkipPolls reports whether a mapping has polls, and tracking can tell when they would find nothing.
 func canSkipPolls(r *route.Route) bool {
-	switch {
-	case !r.IsPolled, r.Follow, r.HasChangedSet():
-		return false
-	case r.Mapper.Type == rows.Stream:
-		return false // a poll also trims what other consumer groups have read, which Redis doesn't report
-	default:
-		return r.Mapper.Keys.Literals[0] != "" // an empty prefix would track every key on the server
-	}
+	hasPrefix := r.Mapper.Keys.Literals[0] != "" // an empty prefix would track every key on the server
+	return r.IsPolled && !r.Follow && !r.HasChangedSet() && hasPrefix
 }
 
 // needsExpiredFields reports whether a mapping deletes the row of an expired hash field.

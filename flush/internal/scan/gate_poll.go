@@ -49,7 +49,8 @@ func summarize(scan *mappingScan, began time.Time, next *schedule, flushInterval
 		worth = 0 // every poll is a repair poll
 	}
 
-	hasWork := scan.hasConsumed || scan.result.Changed+scan.result.Gone+scan.result.Deleted > 0
+	// Redis doesn't report that another consumer group has read a stream, so only a poll can trim it promptly.
+	hasWork := scan.hasConsumed || scan.untrimmed > 0 || scan.result.Changed+scan.result.Gone+scan.result.Deleted > 0
 	return pollSummary{
 		began:           began,
 		repairAt:        ended.Add(min(repairFactor*sleep, DefaultRepairScan)),

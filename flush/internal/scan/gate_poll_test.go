@@ -93,6 +93,7 @@ func TestSummaryOfAPoll(t *testing.T) {
 		{name: "slow walk", scan: mappingScan{result: Result{Took: slow}}, wantWorth: 50, wantIdle: true},
 		{name: "rarer than repairs", scan: mappingScan{itemsLeft: 5e6}, interval: time.Hour, wantIdle: true},
 		{name: "consumed", scan: mappingScan{hasConsumed: true}},
+		{name: "stream kept for another group", scan: mappingScan{untrimmed: 1}},
 		{name: "changed", scan: mappingScan{result: Result{Changed: 1}}},
 		{name: "gone", scan: mappingScan{result: Result{Gone: 1}}},
 		{name: "incomplete", scan: mappingScan{incomplete: true}},

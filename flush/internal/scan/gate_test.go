@@ -114,6 +114,32 @@ func TestIdleCountersSkipPollsDespiteAParkedKey(t *testing.T) {
 	env.WaitForRows("SELECT views FROM post WHERE id = 1", "105")
 }
 
+// XREADGROUP and XACK cause no tracking message, because t_stream.c of Redis 7 doesn't call signalModifiedKey for them.
+func TestStreamsArePolledOnlyWhileAnotherGroupKeepsEntries(t *testing.T) {
+	testcost.Long(t, waitsLong)
+	skipWithoutGate(t)
+	t.Parallel()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "room:{room}", Source: flush.Streams, Take: true, Table: "event", Create: true, Write: flush.Insert,
+		Columns: []flush.Column{{Name: "room", Type: flush.Int64}, {Name: "body", Type: flush.Text}},
+	})
+	env.Do("EVAL", "for i = 1, 600 do redis.call('XADD', 'room:' .. i, '*', 'body', 'first') end", 0)
+	j := startIdleJob(env, "room:7", slowInterval)
+	j.WaitForRows("SELECT count(*) FROM event", "600")
+	j.awaitSkip()
+
+	j.Do("XGROUP", "CREATE", "room:7", "search", "$")
+	j.Do("XADD", "room:7", "*", "body", "second")
+	j.WaitForRows("SELECT count(*) FROM event", "601")
+	reads := j.reads.Load()
+	j.WaitFor("the shared stream is still polled", func() bool { return j.reads.Load() > reads+3 })
+	j.AssertReply("1", "XLEN", "room:7")
+
+	j.Do("XREADGROUP", "GROUP", "search", "indexer", "NOACK", "STREAMS", "room:7", ">")
+
+	j.WaitFor("the stream is trimmed", func() bool { return j.Do("XLEN", "room:7") == int64(0) })
+}
+
 func TestChangeArrivesAfterTheGateLosesItsSubscription(t *testing.T) {
 	testcost.Long(t, waitsLong)
 	skipWithoutGate(t)

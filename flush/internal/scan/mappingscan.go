@@ -24,6 +24,7 @@ type mappingScan struct {
 
 	// These are for the gate.
 	itemsLeft       int  // the fields, members or elements that were read and left in Redis
+	untrimmed       int  // the streams that keep entries for a consumer group
 	hasConsumed     bool // a take scan has found entries
 	acceptedPartial bool // a key is waiting for a full round; see package recheck
 }

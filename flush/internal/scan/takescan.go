@@ -192,6 +192,7 @@ func (s *takeScan) isSuperseded() bool {
 func (s *takeScan) countTask(task *take.Task) {
 	s.found += task.Found
 	s.hasConsumed = s.hasConsumed || task.Found > task.Reported
+	s.untrimmed += task.Untrimmed
 	s.idle += task.Idle
 	s.ignoredTime += task.IgnoredTime
 	s.result.Ignored += task.Ignored

@@ -49,6 +49,7 @@ func (task *Task) advance(requests []*ledger.Take, results []ledger.TakeResult) 
 func (task *Task) countResult(result ledger.TakeResult) {
 	task.Found += len(result.Items)
 	task.Idle += result.Idle
+	task.Untrimmed += result.Untrimmed
 	for _, bad := range result.Mismatches {
 		task.report(bad.Key, task.Route.Mapper.ExplainMismatch(bad.Reason))
 	}
