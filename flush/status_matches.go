@@ -21,17 +21,20 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 	var copying []RecordedMapping
 	active, _ := s.activeWorker()
 	for _, m := range s.Recorded {
-		set := changedSetOf(active.Scans, m.Name)
-		if !m.Take && control.IsOmitted(set, m.Keys) {
+		i := slices.IndexFunc(active.Scans, func(scan ScanResult) bool { return scan.Table == m.Name })
+		if i < 0 {
+			continue
+		}
+		scan := &active.Scans[i]
+		if !m.Take && control.IsOmitted(scan.ChangedSet, m.Keys) {
 			names = append(names, m.Name)
 			continue
 		}
-		if control.WasListed(set, m.Keys) { // its own scans can be empty, because any mapping of the set may consume it
-			continue
-		}
 
+		// The scans of a shared changed set can be empty, because any of its mappings may consume it.
 		patterns := m.Keys + " " + m.Entries // as in route.Route.Patterns
-		if !hasEmptyScan(active.Scans, m.Name) || control.HasAnyMatched(patterns) {
+		hasMatched := control.HasAnyMatched(patterns) || control.WasListed(scan.ChangedSet, m.Keys)
+		if hasMatched || scan.Trouble != "" || scan.Keys+scan.Gone+scan.Ignored > 0 {
 			continue
 		}
 		if m.Take {
@@ -48,22 +51,6 @@ func (e *Engine) findNeverMatched(ctx context.Context, s *Status, control ledger
 func (e *Engine) hasWrittenRows(control ledger.Control, mapping string) bool {
 	return control.WasEverProved(mapping) || slices.ContainsFunc(e.job.Routes, func(r *route.Route) bool {
 		return r.Name == mapping && control.IsAnyProved(r.Hash)
-	})
-}
-
-// changedSetOf returns the name of a mapping's changed set, or "" if it has none or hasn't been scanned.
-func changedSetOf(scans []ScanResult, mapping string) string {
-	for _, scan := range scans {
-		if scan.Table == mapping {
-			return scan.ChangedSet
-		}
-	}
-	return ""
-}
-
-func hasEmptyScan(scans []ScanResult, mapping string) bool {
-	return slices.ContainsFunc(scans, func(scan ScanResult) bool {
-		return scan.Table == mapping && scan.Trouble == "" && scan.Keys+scan.Gone+scan.Ignored == 0
 	})
 }
 

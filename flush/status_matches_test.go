@@ -51,3 +51,20 @@ func TestMatchesOutliveTheirKeysAndWorker(t *testing.T) {
 
 	assert.Len(t, env.ReadStatus().NeverMatched, 0)
 }
+
+func TestKeyInSharedChangedSetMatchesWhicheverMappingConsumesIt(t *testing.T) {
+	t.Parallel()
+	for _, consumer := range []string{"users", "bios"} {
+		t.Run(consumer, func(t *testing.T) {
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+			env.Do("HSET", "user:1", "name", "Ann") // without a bio, which would leave a row as evidence
+			env.Do("SADD", "user:dirty", "1")
+			_, err := env.NewEngine(env.Conn, nil).Scan(t.Context(), consumer)
+			env.RequireNoError(err)
+
+			startScannedWorker(env)
+
+			assert.Len(t, env.ReadStatus().NeverMatched, 0)
+		})
+	}
+}
