@@ -16,6 +16,25 @@ func (l Layout) Table(fill func(row func(cells ...string))) []string {
 	return append([]string{""}, slices.Concat(l.Rows(fill)...)...)
 }
 
+// GroupTable is like Table for rows that have much in common. A value that all of them share appears once, below the
+// title, instead of in a column.
+func (l Layout) GroupTable(title string, fill func(row func(cells ...string))) []string {
+	var rows [][]string
+	fill(func(cells ...string) { rows = append(rows, slices.Clone(cells)) })
+
+	shared := [][]string{{""}, {""}}
+	for column := len(rows[0]) - 1; column > 0; column-- {
+		if !slices.ContainsFunc(rows[2:], func(row []string) bool { return row[column] != rows[1][column] }) {
+			shared[0] = slices.Insert(shared[0], 1, rows[0][column])
+			shared[1] = slices.Insert(shared[1], 1, text.Line(rows[1][column]))
+			rows = withoutColumn(rows, column)
+		}
+	}
+
+	fields := l.records(shared)[1][1:] // without the line for the name
+	return slices.Concat([]string{"", title}, fields, slices.Concat(l.format(rows)...))
+}
+
 // Rows returns the lines of each row added by fill, starting with the headings. It uses the first form that fits:
 //
 //  1. One line per row
@@ -25,7 +44,10 @@ func (l Layout) Table(fill func(row func(cells ...string))) []string {
 func (l Layout) Rows(fill func(row func(cells ...string))) [][]string {
 	var rows [][]string
 	fill(func(cells ...string) { rows = append(rows, slices.Clone(cells)) })
+	return l.format(rows)
+}
 
+func (l Layout) format(rows [][]string) [][]string {
 	if lines, ok := l.grid(rows); ok {
 		return lines
 	}
