@@ -94,8 +94,8 @@ func (f *Facts) missingFailoverFlags() []Finding {
 			What:  fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, configured, f.TTL),
 			Why: "processes refuse to start with this value, " +
 				"because a lock that the server lost can stay in use for a full TTL",
-			Fix: fmt.Sprintf("give all clients --%s %s or more, or lower the TTL",
-				cli.FailoverPauseFlag, f.TTL+f.splitBrainWindow()),
+			Fix: fmt.Sprintf("give all clients --%s %s or more, or lower %s",
+				cli.FailoverPauseFlag, f.TTL+f.splitBrainWindow(), f.nameTTL()),
 		}}
 	}
 

@@ -106,8 +106,17 @@ func (f *Facts) adviseTTL(d detector, timeout time.Duration) string {
 	ttl := d.neededTTL(timeout)
 	pause := max(ttl, f.longestTTL()) + window
 	return f.describeScheduleTTL() + fmt.Sprintf("if you use --%s, first raise it to at least %s on all clients. "+
-		"Then raise the lock TTL, which is also how long a crashed holder blocks the others, to at least %s",
-		cli.FailoverPauseFlag, formatSeconds(pause), formatSeconds(ttl))
+		"Then raise %s, which is also how long a crashed holder blocks the others, to at least %s",
+		cli.FailoverPauseFlag, formatSeconds(pause), f.nameTTL(), formatSeconds(ttl))
+}
+
+// nameTTL refers to the lock TTL and the setting that changes it.
+func (f *Facts) nameTTL() string {
+	if f.HasFile {
+		return "the lock TTL (ttl in the config file)"
+	}
+
+	return "the lock TTL (run --ttl, ttl in a config file, or Config.TTL)"
 }
 
 // describeScheduleTTL returns the text that precedes the steps for a schedule with the default TTL, or "".

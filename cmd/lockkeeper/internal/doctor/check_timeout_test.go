@@ -96,3 +96,17 @@ func TestTimeoutAdviceFirstSaysThatCrontabCannotSetTTL(t *testing.T) {
 	order := regexp.MustCompile(`survives an outage of 15s.*a crontab can't set the TTL.*--failover-pause.*raise the lock TTL`)
 	assert.True(t, order.MatchString(found[0].Fix), found[0].Fix)
 }
+
+func TestSlowFailoverNamesTheTTLSetting(t *testing.T) {
+	for setting, hasFile := range map[string]bool{"ttl in the config file": true, "run --ttl": false} {
+		t.Run(setting, func(t *testing.T) {
+			f := healthy()
+			f.HasFile = hasFile
+
+			found := checkTimeout(f, cli.Sentinel, 5*time.Second)
+
+			require.Len(t, found, 1)
+			assert.Contains(t, found[0].Fix, "raise the lock TTL ("+setting)
+		})
+	}
+}

@@ -110,7 +110,7 @@ func checkLatency(f *Facts) []Finding {
 		Code:  codeLatency,
 		What:  what,
 		Why:   "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals",
-		Fix:   "increase the lock TTL, or investigate why Redis is slow, starting with its SLOWLOG",
+		Fix:   "increase " + f.nameTTL() + ", or investigate why Redis is slow, starting with its SLOWLOG",
 	}
 	if latency.Median >= timeout {
 		finding.Level = Serious
@@ -118,7 +118,7 @@ func checkLatency(f *Facts) []Finding {
 	}
 
 	if latency.Ping > latency.Median/2 {
-		finding.Fix = "most of the latency comes from the network; increase the lock TTL or move closer to Redis"
+		finding.Fix = "most of the latency comes from the network; increase " + f.nameTTL() + " or move closer to Redis"
 	}
 
 	return []Finding{finding}
@@ -159,7 +159,7 @@ func checkStalls(f *Facts) []Finding {
 			Code:  codeSlowFork,
 			What:  "Redis was blocked for " + formatDuration(fork) + " the last time it forked to save its data",
 			Why:   why,
-			Fix:   "increase the lock TTL, or store less data per server",
+			Fix:   "increase " + f.nameTTL() + ", or store less data per server",
 		})
 	}
 
