@@ -65,9 +65,7 @@ func (o Origin) shellCommand(verb string, args []string) string {
 		switch {
 		case len(args) == 1:
 			return o.commands.LineFor("schedule "+verb, o.name+"/"+args[0])
-		case verb == "ls":
-			return o.commands.Line("status")
-		case verb == "forget":
+		case verb == "ls", verb == "forget":
 			return o.commands.LineFor("schedule "+verb, o.name)
 		}
 	}
@@ -101,11 +99,12 @@ func (o Origin) WithCommands(commands text.CommandBuilder) Origin {
 
 // configDiffers returns the state for processes whose settings differ from the config file.
 func (o Origin) configDiffers(what string, processes []string) *State {
-	file := cmp.Or(o.file, "the newest process")
+	file := cmp.Or(o.file, "the newest worker")
 	problem := fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file)
 	fix := Fix{Advice: "deploy the same " + o.settings() + " to every host and restart"}
 	if o.group == "schedule" {
-		fix.Advice = "unless the schedulers have --finish, wait for running jobs, which a restart terminates; then " + fix.Advice
+		fix.Advice = "deploy the same config file to every host. A scheduler without --reload then needs a restart, " +
+			"which terminates its running jobs unless it has --finish"
 	}
 
 	return &State{Name: StateConfig, Text: problem, Do: fix}

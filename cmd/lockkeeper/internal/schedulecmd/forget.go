@@ -122,7 +122,7 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 	case !isJob:
 		return nil, fmt.Errorf("%s is still running on %s; stop its schedulers first, or wait 30s if they were killed", name, running)
 	case slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Name == job }):
-		return nil, fmt.Errorf("%s runs %s, or did in the last few minutes; stop all schedulers first, or remove the job from the config file, restart them, and retry in a minute", running, what)
+		return nil, fmt.Errorf("%s runs %s, or did in the last few minutes; stop all schedulers first, or remove the job from the config file, reload or restart them, and retry in a minute", running, what)
 	}
 
 	if isJob {

@@ -175,7 +175,7 @@ func TestScheduleRejectsInvalidUsage(t *testing.T) {
 		{"trigger quiet --timeout 1s", "--timeout requires --wait"},
 		{"trigger quiet --wait --timeout -1s", "must not be negative"},
 		{"run --spread -1s", "--spread -1s: must not be negative"},
-		{"ls quiet", "lockkeeper schedule ls takes no arguments"},
+		{"ls quiet", "lockkeeper schedule ls takes either one schedule name or -f FILE"},
 		{"lst", `unknown command "lst" for lockkeeper schedule; did you mean ls?`},
 	} {
 		t.Run(tt.args, func(t *testing.T) {
@@ -464,7 +464,7 @@ func TestLsReportsConfigMismatchAndClockSkew(t *testing.T) {
 	r.Assert(t, cli.ExitOK, "CONFIGURATION DIFFERS: the jobs of ", "")
 	r.Assert(t, cli.ExitOK, "also CLOCK IS WRONG: the clock on ", "")
 	r.Assert(t, cli.ExitOK, "s ahead", "")
-	r.Assert(t, cli.ExitOK, "jobs differ from the config file\n", "")
+	r.Assert(t, cli.ExitOK, "jobs differ\n", "")
 }
 
 func TestTriggerWaitDoesNotReadWholeHistory(t *testing.T) {
