@@ -66,6 +66,8 @@ func findStatedDefaults(mappings []Mapping) (found []statedDefault) {
 			repeatsAbsent := c.Absent == AbsentNull && !m.Take && m.Absent != AbsentKeep
 			addIf(repeatsAbsent, "absent of a column", func(m *Mapping) { m.listedColumns()[i].Absent = "" })
 			addIf(c.StoredIn == "UTC", "stored_in", func(m *Mapping) { m.listedColumns()[i].StoredIn = "" })
+			repeatsZone := c.Zone == "UTC" && cmp.Or(c.StoredIn, "UTC") == "UTC"
+			addIf(repeatsZone, "zone", func(m *Mapping) { m.listedColumns()[i].Zone = "" })
 		}
 	}
 	return found

@@ -137,3 +137,17 @@ func TestLargeJobHasFewSpellings(t *testing.T) {
 
 	assert.Len(t, spellings(slices.Repeat(upgradedJob(), 20)), 1<<settings)
 }
+
+func TestZoneUTCIsNoEditUnlessTheColumnStoresAnotherZone(t *testing.T) {
+	t.Parallel()
+	for storedIn, wantEdit := range map[string]bool{"": false, "UTC": false, "Asia/Shanghai": true} {
+		t.Run("stored in "+storedIn, func(t *testing.T) {
+			before, after := upgradedJob(), upgradedJob()
+			before[0].Columns[1].StoredIn = storedIn
+			after[0].Columns[1].StoredIn = storedIn
+			after[0].Columns[1].Zone = "UTC"
+
+			assert.Equal(t, hashMappings(before...) != hashMappings(after...), wantEdit)
+		})
+	}
+}

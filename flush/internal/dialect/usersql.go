@@ -94,7 +94,7 @@ type binding interface {
 type timedBinding struct {
 	binding
 	boundAt     time.Time
-	offsetRules []offsetRule
+	offsetRules []OffsetRule
 }
 
 // ParseStatements parses statements in which :name refers to one of params. It doesn't query the database.

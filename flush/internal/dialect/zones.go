@@ -12,12 +12,20 @@ import (
 
 // This file rejects the times whose zone would be a guess, in a database that isn't in UTC.
 
-// An offsetRule rejects a time without an offset for a column that has a time zone. The flush would read that time in
-// UTC, and the application's own statements in the database's zone.
-type offsetRule struct {
-	index int    // of the value in a row
-	name  string // of the mapping's column or parameter
-	zone  localZone
+// An OffsetRule rejects a time without an offset for a column that has a time zone. The flush would read that time in
+// UTC, and the application's own statements in the database's zone. A write that breaks the rule returns it as its error.
+type OffsetRule struct {
+	Column string // the name of the mapping's column or parameter
+	index  int    // of the value in a row
+	zone   localZone
+}
+
+// Rejects reports whether a row breaks the rule.
+func (r OffsetRule) Rejects(row []any) bool { return value.LacksOffset(row[r.index]) }
+
+func (r OffsetRule) Error() string {
+	return fmt.Sprintf("the time has no offset, and the database's time zone is %s: name the zone of the times in Redis, "+
+		"as in zone: Asia/Shanghai or zone: UTC (the former default), and retry", r.zone.name)
 }
 
 // needsOffsetRule reports whether the times for a column need an offset.
@@ -29,19 +37,19 @@ func (info *tableInfo) needsOffsetRule(mapped Column, column *columnInfo) bool {
 }
 
 // offsetRules returns the rules for the mapping's columns.
-func (p *plan) offsetRules() []offsetRule {
-	var rules []offsetRule
+func (p *plan) offsetRules() []OffsetRule {
+	var rules []OffsetRule
 	for i, c := range p.columns {
 		if p.needsOffsetRule(c, p.codecs[i].column) {
-			rules = append(rules, offsetRule{index: i, name: c.Name, zone: p.databaseZone})
+			rules = append(rules, OffsetRule{index: i, Column: c.Name, zone: p.databaseZone})
 		}
 	}
 	return rules
 }
 
 // readOffsetRules returns the rules for the parameters whose times may lack an offset.
-func (s *Statements) readOffsetRules(ctx context.Context, q Queryer, stmt *usersql.Statement) ([]offsetRule, error) {
-	var rules []offsetRule
+func (s *Statements) readOffsetRules(ctx context.Context, q Queryer, stmt *usersql.Statement) ([]OffsetRule, error) {
+	var rules []OffsetRule
 	for i, param := range s.params {
 		if !param.AssumesUTC {
 			continue
@@ -55,7 +63,7 @@ func (s *Statements) readOffsetRules(ctx context.Context, q Queryer, stmt *users
 				return nil, err
 			}
 			if info.needsOffsetRule(param, column) {
-				rules = append(rules, offsetRule{index: i, name: param.Name, zone: info.databaseZone})
+				rules = append(rules, OffsetRule{index: i, Column: param.Name, zone: info.databaseZone})
 			}
 		}
 	}
@@ -63,12 +71,10 @@ func (s *Statements) readOffsetRules(ctx context.Context, q Queryer, stmt *users
 }
 
 // checkOffsets returns an error if a row breaks a rule.
-func checkOffsets(rules []offsetRule, rows [][]any) error {
+func checkOffsets(rules []OffsetRule, rows [][]any) error {
 	for _, rule := range rules {
-		if slices.ContainsFunc(rows, func(row []any) bool { return value.LacksOffset(row[rule.index]) }) {
-			return fmt.Errorf("the time for %q %w, and the database's time zone is %s: "+
-				"name the zone of the times in Redis, as in zone: Asia/Shanghai or zone: UTC",
-				rule.name, errNoOffset, rule.zone.name)
+		if slices.ContainsFunc(rows, rule.Rejects) {
+			return rule
 		}
 	}
 	return nil

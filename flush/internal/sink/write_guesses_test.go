@@ -123,3 +123,35 @@ func TestTimeWithoutOffsetIsParkedForAColumnWithAZone(t *testing.T) {
 		})
 	}
 }
+
+func TestTimesWithoutOffsetAreParkedTogether(t *testing.T) {
+	t.Parallel()
+	for name, take := range map[string]bool{"dirty keys": false, "consumed entries": true} {
+		t.Run(name, func(t *testing.T) {
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE seen (id bigint PRIMARY KEY, at timestamptz)")
+				env.EditMappings(flush.Mapping{
+					Keys: "edit:{id}", Take: take, Table: "seen", Write: flush.Upsert,
+					Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("at timestamp"),
+				})
+				for id := range 20 {
+					env.SetMarked(fmt.Sprint("edit:", id), "at", []string{"2027-01-02 09:30:00", "2027-01-02 09:30:00Z"}[id%2])
+				}
+				failures := 0
+				engine := env.NewEngine(env.Conn, func(cfg *flush.Config) {
+					cfg.Trace.Transaction = func(tx flush.TransactionTrace) {
+						if tx.Err != nil {
+							failures++
+						}
+					}
+				})
+
+				env.PassUntilIdle(env.Begin(engine))
+
+				env.AssertRows("SELECT count(*) FROM seen WHERE id % 2 = 1", "10")
+				assert.Len(t, env.AllParked(), 10)
+				assert.Less(t, failures, 10, "failed transactions")
+			})
+		})
+	}
+}

@@ -2,12 +2,15 @@ package worker
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // handleRejection handles an error that the changes or their table may have caused.
@@ -60,6 +63,9 @@ func (f *failure) handleSchemaError(ctx context.Context) ([]part, error) {
 
 // isolateRejected splits the changes until one fails on its own, and then settles that one.
 func (f *failure) isolateRejected(ctx context.Context, class dialect.Class) ([]part, error) {
+	if rule, ok := errors.AsType[dialect.OffsetRule](f.err); ok && !f.writer.sink.MayEditRows {
+		return f.parkWithoutOffset(ctx, rule)
+	}
 	if len(f.Changes) > 1 {
 		return f.splitAtSuspect(), nil
 	}
@@ -87,6 +93,28 @@ func (f *failure) isolateRejected(ctx context.Context, class dialect.Class) ([]p
 	default: // a missing parent row may arrive, and an unclear error may go away
 		return f.settleOnly(ctx, retry.WriteRejected, f.explain(change, class, f.errorText()))
 	}
+}
+
+// parkWithoutOffset parks all changes that break a rule. That is usually every change of their mapping, and isolating
+// each would stall the other mappings.
+func (f *failure) parkWithoutOffset(ctx context.Context, rule dialect.OffsetRule) ([]part, error) {
+	mapping := f.writer.sink.AsTableError(f.err).Table
+	facts := retry.Facts{Bad: &rows.BadValue{Column: rule.Column, Reason: rule.Error()}}
+	var next []batch.Change
+	for i := range f.Changes {
+		sent := &f.Results[i]
+		if sent.Route.Name == mapping && sent.IsForTable() && slices.ContainsFunc(sent.TableRows(), rule.Rejects) {
+			needsTx, err := f.settle(ctx, &f.Changes[i], retry.ValueInvalid, facts)
+			if err != nil {
+				return nil, err
+			}
+			if !needsTx {
+				continue
+			}
+		}
+		next = append(next, f.Changes[i])
+	}
+	return []part{{changes: next}}, nil
 }
 
 // splitAtSuspect splits the changes around the one that the error points to, or else in halves.
