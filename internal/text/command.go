@@ -16,21 +16,14 @@ type CommandBuilder struct {
 
 	// PasswordVariables are the environment variables that must supply the passwords omitted from the command.
 	PasswordVariables []string
-
-	// Supplied lists what the reader's environment seems to supply: names of variables, and flags with their values, such
-	// as "--prefix app:". Commands omit those if the variables and global flags would take more than Room columns.
-	Supplied []string
-	Room     int
 }
-
-const databaseVariable = "LOCKKEEPER_DATABASE"
 
 // Line returns a shell command that runs lockkeeper with args and the global flags. If a password variable is
 // unset, the shell reports its name instead of running the command.
 func (b CommandBuilder) Line(args ...string) string {
-	variables, flags := b.connection(nil)
-	if len(variables)+len(ShellLine(flags)) > b.Room {
-		variables, flags = b.connection(b.Supplied)
+	flags := b.Flags
+	if b.RedisURL != "" {
+		flags = append([]string{"--redis", b.RedisURL}, flags...)
 	}
 
 	endOfFlags := slices.Index(args, "--")
@@ -38,33 +31,18 @@ func (b CommandBuilder) Line(args ...string) string {
 		endOfFlags = len(args)
 	}
 
-	return variables + "lockkeeper " + ShellLine(slices.Concat(args[:endOfFlags], flags, args[endOfFlags:]))
-}
-
-// connection returns the variable assignments that precede a command, and its global flags.
-func (b CommandBuilder) connection(omitted []string) (variables string, flags []string) {
+	var line strings.Builder
 	for _, name := range b.PasswordVariables {
-		if !slices.Contains(omitted, name) {
-			variables += requireVariable(name)
-		}
+		line.WriteString(requireVariable(name))
 	}
 
-	if b.DatabaseURL != "" && !slices.Contains(omitted, databaseVariable) {
-		variables += databaseVariable + "=" + ShellWord(b.DatabaseURL) + " "
+	if b.DatabaseURL != "" {
+		fmt.Fprintf(&line, "LOCKKEEPER_DATABASE=%s ", ShellWord(b.DatabaseURL))
 	}
 
-	all := b.Flags
-	if b.RedisURL != "" {
-		all = append([]string{"--redis", b.RedisURL}, all...)
-	}
-
-	for flag := range slices.Chunk(all, 2) {
-		if !slices.Contains(omitted, strings.Join(flag, " ")) {
-			flags = append(flags, flag...)
-		}
-	}
-
-	return variables, flags
+	line.WriteString("lockkeeper ")
+	line.WriteString(ShellLine(slices.Concat(args[:endOfFlags], flags, args[endOfFlags:])))
+	return line.String()
 }
 
 // LineFor is like Line for a subcommand that takes the name of a lock, job or schedule. A name that looks like a flag

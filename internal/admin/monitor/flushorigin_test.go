@@ -7,7 +7,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func TestCommandDependsOnWhereJobIsDefined(t *testing.T) {
@@ -79,16 +78,4 @@ func TestGoJobIsNotReferredToAConfigFile(t *testing.T) {
 			assert.NotContains(t, strings.ToLower(all), "file")
 		})
 	}
-}
-
-func TestOnlyLoadRepeatsWhatEnvironmentSupplies(t *testing.T) {
-	origin := FlushFile("p.yaml", 0).WithCommands(text.CommandBuilder{
-		RedisURL:    "redis://db",
-		DatabaseURL: "sqlite:p.db",
-		Supplied:    []string{"--redis redis://db", "LOCKKEEPER_DATABASE"},
-	})
-
-	assert.Equal(t, origin.Command("load --dry-run"), "lockkeeper flush load --dry-run -f p.yaml")
-	assert.Equal(t, origin.Command("load --prefer redis"),
-		"LOCKKEEPER_DATABASE=sqlite:p.db lockkeeper flush load --prefer redis -f p.yaml --redis redis://db")
 }

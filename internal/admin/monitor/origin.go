@@ -53,10 +53,6 @@ func (o Origin) suggest(advice, verb string, args ...string) Fix {
 }
 
 func (o Origin) shellCommand(verb string, args []string) string {
-	if strings.HasPrefix(verb, "load") && !strings.Contains(verb, "--dry-run") {
-		o.commands.Supplied = nil // in a shell with other variables, it would overwrite keys on another Redis
-	}
-
 	if o.isFlushByName() {
 		return o.flushCommandByName(verb, args)
 	}

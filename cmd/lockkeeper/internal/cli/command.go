@@ -16,33 +16,11 @@ func (a *App) CommandLine(args ...string) string { return a.Commands().Line(args
 
 // Commands returns the builder for commands that will be pasted into the shell that started this process. They
 // repeat a Redis URL or prefix from the environment, because a variable may have been set for one command only.
-// On a terminal, they omit those if they would fill half of a line.
 func (a *App) Commands() text.CommandBuilder {
 	b := a.StandaloneCommands()
 	i := slices.Index(b.PasswordVariables, envPassword)
 	if i >= 0 && a.Env[envPassword] == "" && a.redis.urls[0] == a.Env[envRedis] {
 		b.PasswordVariables[i] = envRedis // see inheritPassword
-	}
-
-	if !a.isOnTerminal {
-		return b
-	}
-
-	b.Room = LayoutOf(a.Stdout).Width / 2
-	for _, name := range []string{envRedis, envPassword, envSentinelPassword, EnvDatabase, EnvDatabasePassword} {
-		if a.Env[name] != "" {
-			b.Supplied = append(b.Supplied, name)
-		}
-	}
-
-	if slices.Equal(a.redis.urls, []string{a.Env[envRedis]}) {
-		b.Supplied = append(b.Supplied, "--redis "+b.RedisURL)
-	}
-
-	for flag := range slices.Chunk(b.Flags, 2) {
-		if value, isSet := a.Env[variableName("lockkeeper "+strings.TrimPrefix(flag[0], "--"))]; isSet {
-			b.Supplied = append(b.Supplied, flag[0]+" "+value)
-		}
 	}
 
 	return b

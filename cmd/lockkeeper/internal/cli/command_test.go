@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/creack/pty"
-
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
@@ -72,40 +70,4 @@ func TestStandaloneCommandsIncludeEnvironment(t *testing.T) {
 	a := appWithFlags(t, "LOCKKEEPER_REDIS=redis://:secret@db LOCKKEEPER_PREFIX=x:", "")
 	want := requirePassword + "lockkeeper ls --redis redis://db --prefix x:"
 	assert.Equal(t, a.StandaloneCommands().Line("ls"), want)
-}
-
-func TestCommandOnTerminalOmitsLongSettingsOfEnvironment(t *testing.T) {
-	const long = "redis-sentinel://10.0.0.1:26379,10.0.0.2:26379,10.0.0.3:26379/main"
-	for name, tt := range map[string]struct{ env, flags, want string }{
-		"long URL":  {env: "LOCKKEEPER_REDIS=" + long, want: "lockkeeper ls"},
-		"short URL": {env: "LOCKKEEPER_REDIS=redis://db", want: "lockkeeper ls --redis redis://db"},
-		"password":  {env: "LOCKKEEPER_REDIS=redis://:secret@db", want: "lockkeeper ls"},
-		"TLS and prefix": {
-			env:  "LOCKKEEPER_REDIS=rediss://db LOCKKEEPER_REDIS_CA_FILE=ca.pem LOCKKEEPER_PREFIX=",
-			want: "lockkeeper ls",
-		},
-		"other prefix in flag": {
-			env: "LOCKKEEPER_PREFIX=x: LOCKKEEPER_REDIS=" + long, flags: "--prefix y:",
-			want: "lockkeeper ls --prefix y:",
-		},
-		"other URL in flag": {env: "LOCKKEEPER_REDIS=redis://db", flags: "--redis " + long, want: "lockkeeper ls --redis " + long},
-		"password in flag": {
-			env: "LOCKKEEPER_REDIS=redis://db", flags: "--redis redis://:secret@db",
-			want: requirePassword + "lockkeeper ls --redis redis://db",
-		},
-		"JSON": {env: "LOCKKEEPER_REDIS=" + long, flags: "--json", want: "lockkeeper ls --redis " + long},
-	} {
-		t.Run(name, func(t *testing.T) {
-			display, terminal, err := pty.Open()
-			require.NoError(t, err)
-			defer display.Close()
-			defer terminal.Close()
-			require.NoError(t, pty.Setsize(terminal, &pty.Winsize{Cols: 80, Rows: 24}))
-			a := NewApp(nil, terminal, nil, strings.Fields(tt.env))
-
-			require.NoError(t, Program{}.rootCommand(a, strings.Fields("version "+tt.flags)).Execute())
-
-			assert.Equal(t, a.CommandLine("ls"), tt.want)
-		})
-	}
 }
