@@ -2,8 +2,8 @@ package worker
 
 import (
 	"context"
+	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -32,9 +32,14 @@ func (n *rejectedNull) occursIn(change *batch.Change) bool {
 // noteRejectedNull records the column that facts blames, if it was NULL in the consumed entry that has failed.
 func (f *failure) noteRejectedNull(ctx context.Context, change *batch.Change, facts retry.Facts) {
 	r, name := change.Route, facts.Bad.Column
-	if !change.IsConsumed() || !r.InsertsRows() || f.writer.sink.MayEditRows || !strings.Contains(f.errorText(), name) {
+	ignoresExistingRows := r.Table.Write == dialect.Insert && len(r.Table.Key) > 0
+	if !change.IsConsumed() || !r.InsertsRows() || ignoresExistingRows || f.writer.sink.MayEditRows {
 		return
 	}
+	if isInError := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`).MatchString(f.errorText()); !isInError {
+		return
+	}
+
 	// With a merge rule, the result depends on the stored row.
 	i := slices.IndexFunc(r.Table.Columns, func(c dialect.Column) bool { return c.Name == name && c.Merge == "" })
 	null := rejectedNull{route: r, cell: len(r.Table.Key) + i, facts: facts}
@@ -51,12 +56,20 @@ func (f *failure) noteRejectedNull(ctx context.Context, change *batch.Change, fa
 	f.batch.rejectedNulls = append(f.batch.rejectedNulls, null)
 }
 
-// parkRejectedNulls parks the entries that the database is certain to reject.
+// parkRejectedNulls parks the entries that the database is certain to reject. It leaves those whose row a later entry
+// writes too, because the write combines them.
 func (b *pendingBatch) parkRejectedNulls(changes []batch.Change) {
 	for _, null := range b.rejectedNulls {
-		for i := range changes {
-			if null.isCertain && null.occursIn(&changes[i]) {
-				retry.Apply(&changes[i], retry.ValueInvalid, null.facts)
+		if !null.isCertain {
+			continue
+		}
+		isWrittenLater := make(map[string]bool)
+		for i := range slices.Backward(changes) {
+			change := &changes[i]
+			if null.occursIn(change) && !isWrittenLater[change.Target()] {
+				retry.Apply(change, retry.ValueInvalid, null.facts)
+			} else if change.Route == null.route && len(change.Route.Table.Key) > 0 {
+				isWrittenLater[change.Target()] = true
 			}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 func newAuditEnv(t *testing.T, database storetest.Database, entries int, lacksActor string) *flushtest.Env {
 	t.Helper()
 	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), flush.Mapping{
-		Keys: "audit", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
+		Keys: "audit", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Oldest: flush.Left}, Take: true,
 		Table: "audit", Write: flush.Insert, Columns: flushtest.Columns("n int64", "actor text"),
 	})
 	env.Exec("DROP TABLE IF EXISTS audit", "CREATE TABLE audit (n BIGINT, actor VARCHAR(20) NOT NULL)")
@@ -53,6 +53,51 @@ func TestEntriesWithTheSameNullAreParkedTogether(t *testing.T) {
 				env.AssertRows("SELECT count(*) FROM lockkeeper_parked GROUP BY reason", fmt.Sprint(invalid))
 				assert.Less(t, transactions, 100, "transactions")
 			})
+		})
+	}
+}
+
+func TestWritableEntriesAreNotParkedWithARejectedNull(t *testing.T) {
+	t.Parallel()
+	const keyed = "id INTEGER PRIMARY KEY, user_id INT NOT NULL"
+	for name, tc := range map[string]struct {
+		table   string
+		write   flush.Write
+		key     []flush.Column
+		columns []flush.Column
+		entries []any // after one without a user
+	}{
+		"an insert ignores an existing row": {
+			table: keyed, write: flush.Insert, key: flushtest.Columns("id int64"), columns: flushtest.Columns("user_id int64"),
+			entries: []any{`{"id":1,"user_id":5}`, `{"id":1}`, `{"id":1}`},
+		},
+		"a later entry supplies the value": {
+			table: keyed, write: flush.Upsert, key: flushtest.Columns("id int64"), columns: flushtest.Columns("user_id int64"),
+			entries: []any{`{"id":1,"user_id":4}`, `{"id":1,"user_id":null}`, `{"id":1,"user_id":5}`},
+		},
+		// SQLite assigns a rowid in place of NULL: https://www.sqlite.org/autoinc.html
+		"the error is about another column": {
+			table: "id INTEGER NOT NULL PRIMARY KEY, user_id INT NOT NULL", write: flush.Insert,
+			columns: flushtest.Columns("id int64", "user_id int64", "n int64"), entries: []any{`{"user_id":5}`},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+				Keys: "audit", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Oldest: flush.Left}, Take: true,
+				Table: "audit", Write: tc.write, Key: tc.key, Columns: tc.columns,
+			})
+			env.Exec("DROP TABLE IF EXISTS audit", "CREATE TABLE audit ("+tc.table+", n INT)")
+			first := `{"id":9}`
+			if tc.key == nil {
+				first = `{"n":9}`
+			}
+			env.Do(append([]any{"RPUSH", "audit", first}, tc.entries...)...)
+
+			env.PassUntilIdle(env.NewSession())
+
+			env.AssertRows("SELECT id, user_id FROM audit", "1 5")
+			env.AssertRows("SELECT value FROM lockkeeper_parked", first)
 		})
 	}
 }

@@ -64,7 +64,13 @@ func (f *failure) handleSchemaError(ctx context.Context) ([]part, error) {
 // isolateRejected splits the changes until one fails on its own, and then settles that one.
 func (f *failure) isolateRejected(ctx context.Context, class dialect.Class) ([]part, error) {
 	if rule, ok := errors.AsType[dialect.OffsetRule](f.err); ok && !f.writer.sink.MayEditRows {
-		return f.parkWithoutOffset(ctx, rule)
+		mapping := f.writer.sink.AsTableError(f.err).Table
+		breaksRule := func(c batch.Change) bool {
+			return c.Route.Name == mapping && c.IsForTable() && slices.ContainsFunc(c.TableRows(), rule.Rejects)
+		}
+		if slices.ContainsFunc(f.Results, breaksRule) {
+			return f.parkAll(ctx, breaksRule, &rows.BadValue{Column: rule.Column, Reason: rule.Error()})
+		}
 	}
 	if len(f.Changes) > 1 {
 		return f.splitAtSuspect(), nil
@@ -95,16 +101,13 @@ func (f *failure) isolateRejected(ctx context.Context, class dialect.Class) ([]p
 	}
 }
 
-// parkWithoutOffset parks all changes that break a rule. That is usually every change of their mapping, and isolating
+// parkAll parks all changes that are invalid for the same reason. That can be every change of a mapping, and isolating
 // each would stall the other mappings.
-func (f *failure) parkWithoutOffset(ctx context.Context, rule dialect.OffsetRule) ([]part, error) {
-	mapping := f.writer.sink.AsTableError(f.err).Table
-	facts := retry.Facts{Bad: &rows.BadValue{Column: rule.Column, Reason: rule.Error()}}
+func (f *failure) parkAll(ctx context.Context, isInvalid func(batch.Change) bool, bad *rows.BadValue) ([]part, error) {
 	var next []batch.Change
 	for i := range f.Changes {
-		sent := &f.Results[i]
-		if sent.Route.Name == mapping && sent.IsForTable() && slices.ContainsFunc(sent.TableRows(), rule.Rejects) {
-			needsTx, err := f.settle(ctx, &f.Changes[i], retry.ValueInvalid, facts)
+		if isInvalid(f.Results[i]) {
+			needsTx, err := f.settle(ctx, &f.Changes[i], retry.ValueInvalid, retry.Facts{Bad: bad})
 			if err != nil {
 				return nil, err
 			}
