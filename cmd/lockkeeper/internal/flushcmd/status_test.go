@@ -87,6 +87,9 @@ func TestStatusExplainsEachState(t *testing.T) {
 				"migration (the worker retries automatically); " +
 				"restore any table that was dropped by mistake, then " +
 				"check the tables against the config file: lockkeeper flush migrate -f p.yaml"},
+		{name: "a required setting is missing", change: autoPause("the mapping needs write: set it"),
+			want: "MAPPING PAUSED: table tag was paused by ana 5m0s ago: the mapping needs write: set it; " +
+				"edit the config file as the error says, and restart the workers"},
 		{name: "a trigger lacks a privilege",
 			change: autoPause("permission denied for table audit (SQLSTATE 42501)"),
 			want: "MAPPING PAUSED: table tag was paused by ana 5m0s ago: " +
