@@ -10,7 +10,9 @@ func (m *Mapping) checkNullParameters(errs *problems, mapper *rows.Mapper) {
 	columns := m.allColumns()
 	for _, i := range mapper.NullableParameters() {
 		if err := dialect.CheckNullParameter(m.SQL, m.columnNames(), i); err != nil {
-			errs.addf(columns[i].at(), "%w", err)
+			at := columns[i].at("default")
+			at.IsMissing = true
+			errs.addf(at, "%w", err)
 		}
 	}
 }

@@ -49,13 +49,14 @@ mappings:
   - {keys: q, source: list, each: {value: json}, take: true, table: users, write: update, key: {id: int64}, columns: {n: int64}}
   - {keys: names, each: {name: "{id}"}, table: names, create: true, key: {id: int64}, columns: {name: text}}
   - {keys: "n:{id}", source: string, take: true, name: n, values: {id: int64, n: int64}, sql: "UPDATE users SET n = :n WHERE id = :id"}
+  - {keys: "h:{id}", take: true, name: h, values: {id: int64, a: int64, b: int64}, sql: "UPDATE users SET n = n + :a + :b WHERE id = :id"}
 `)
 	env := []string{cli.EnvDatabase + "=" + database.URL}
 
 	withoutTables := clitest.Call(t.Context(), t, env, "flush", "check", "-f", file)
 	withTables := clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file)
 
-	for _, question := range []string{`"user:{id}": a missing field`, `"q": column "n"`, "oldest: left", "missing: keep", "no_row: park"} {
+	for _, question := range []string{`"user:{id}": a missing field`, `"q": column "n"`, "oldest: left", "missing: keep", "no_row: park", ":b can be NULL"} {
 		withoutTables.Assert(t, cli.ExitUsage, "", question)
 		withTables.Assert(t, cli.ExitUsage, "", question)
 	}
