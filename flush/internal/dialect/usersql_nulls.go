@@ -19,6 +19,18 @@ func CheckNullParameter(texts, names []string, param int) error {
 	return nil
 }
 
+// FindAccumulated reports for each parameter in names whether a statement combines it with a stored value that a NULL
+// would clear.
+func FindAccumulated(texts, names []string) []bool {
+	accumulated := make([]bool, len(names))
+	for _, stmt := range parseInLikeliestSyntax(texts, names) {
+		for _, param := range stmt.Params {
+			accumulated[param] = accumulated[param] || stmt.Accumulates(param)
+		}
+	}
+	return accumulated
+}
+
 // checkNullParameters is like CheckNullParameter, for the expressions whose result depends on the database. For
 // example, GREATEST ignores NULL only on PostgreSQL.
 func (s *Statements) checkNullParameters(ctx context.Context, q Queryer, stmt *usersql.Statement) error {

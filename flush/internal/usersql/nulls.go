@@ -41,6 +41,24 @@ func (s *Statement) FindClearedColumns(param int, alsoStrict []string) []Assignm
 	return cleared
 }
 
+// Accumulates reports whether a parameter is combined with a column's stored value, as in "SET score = score + :n", in
+// a way that clears the column on any database if the parameter is NULL.
+func (s *Statement) Accumulates(param int) bool {
+	return slices.ContainsFunc(s.FindClearedColumns(param, nil), s.readsStoredValue)
+}
+
+// readsStoredValue reports whether an assignment's expression reads the column that it replaces.
+func (s *Statement) readsStoredValue(a Assignment) bool {
+	inserted := s.findInsertedValue(Assignment{Column: a.Column})
+	for i := a.start; i < a.end; i++ {
+		namesColumn := s.At(i).IsName() && strings.EqualFold(s.At(i).Name(), a.Column) && !s.At(i+1).Is("(")
+		if namesColumn && !s.At(i-1).Is("::", "AS") && !slices.Contains(inserted, i-2) {
+			return true
+		}
+	}
+	return false
+}
+
 // findInsertedValue returns the indexes at which an upsert refers to the value that it tried to insert. The forms are
 // excluded.n, VALUES(n), and new.n after "AS new".
 func (s *Statement) findInsertedValue(inserted Assignment) (uses []int) {

@@ -66,3 +66,26 @@ func TestFindClearedColumns(t *testing.T) {
 		}
 	}
 }
+
+func TestAccumulates(t *testing.T) {
+	const upsert = "INSERT INTO t (id, a) VALUES (:id, :n) ON CONFLICT (id) DO UPDATE SET "
+	for text, want := range map[string]bool{
+		"UPDATE t SET a = a + :n WHERE id = :id": true,
+		upsert + "a = t.a + excluded.a":          true,
+
+		"UPDATE t SET a = :n WHERE id = :id":                                           false,
+		"UPDATE t SET a = b + :n WHERE id = :id":                                       false,
+		"UPDATE t SET a = a + coalesce(:n, 0) WHERE id = :id":                          false,
+		"UPDATE t SET date = date(:n) WHERE id = :id":                                  false,
+		"UPDATE t SET date = :n::date WHERE id = :id":                                  false,
+		upsert + "a = excluded.a":                                                      false,
+		"INSERT INTO t (id, a) VALUES (:id, :n) ON DUPLICATE KEY UPDATE a = VALUES(a)": false,
+	} {
+		t.Run(text, func(t *testing.T) {
+			statements, err := parse(usersql.Syntax{}, text)
+			require.NoError(t, err)
+
+			assert.Equal(t, statements[0].Accumulates(1), want)
+		})
+	}
+}
