@@ -193,7 +193,7 @@ func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	if name == "SYSTEM" && system.String == "UTC" {
 		return localZone{}, nil
 	}
-	return localZone{name: name, offset: time.Duration(offsetMinutes.Int64) * time.Minute}, nil
+	return localZone{name: name, system: system.String, offset: time.Duration(offsetMinutes.Int64) * time.Minute}, nil
 }
 
 // warningQueries select the tables to which deletes cascade, and the first column of each index. Both take args.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
@@ -117,7 +118,11 @@ func (s *Statements) askForStoredIn(indexes []int, zone localZone) error {
 }
 
 func askForStoredIn(column string, zone localZone) error {
+	example := zone.name
+	if _, err := value.LoadZone(example); err != nil { // such as SYSTEM or +08:00
+		example = "Asia/Shanghai"
+	}
 	return schemaError{fmt.Errorf("%s has no time zone, and the database's is %s, so it needs stored_in: "+
-		"name the application's zone if it stores local times, as in stored_in: Asia/Shanghai, "+
-		"or set stored_in: UTC (the former default) if it stores UTC", column, zone.name)}
+		"name the application's zone if it stores local times, as in stored_in: %s, "+
+		"or set stored_in: UTC (the former default) if it stores UTC", column, zone.describe(), example)}
 }

@@ -51,6 +51,49 @@ func TestMissingFieldMustNotClearAColumn(t *testing.T) {
 	})
 }
 
+func TestEntryThatWouldClearATotalIsParked(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		source   flush.Source
+		command  []any
+		fallback *string
+		wantRow  string
+		parked   int
+	}{
+		"JSON":                {source: flush.Lists, command: []any{"RPUSH", "q", `{"id":1,"a":1}`}, wantRow: "10", parked: 1},
+		"JSON null":           {source: flush.Lists, command: []any{"RPUSH", "q", `{"id":1,"a":1,"b":null}`}, wantRow: "10", parked: 1},
+		"stream":              {source: flush.Streams, command: []any{"XADD", "q", "*", "u", "1", "a", "1"}, wantRow: "10", parked: 1},
+		"plain assignment":    {source: flush.Lists, command: []any{"RPUSH", "q", `{"id":1,"b":1}`}, wantRow: "11"},
+		"null with a default": {source: flush.Lists, command: []any{"RPUSH", "q", `{"id":1,"b":null}`}, fallback: new("2"), wantRow: "12"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			flushtest.ForDatabases(t, []string{"SQLite"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE total (id bigint PRIMARY KEY, a bigint, b bigint)", "INSERT INTO total VALUES (1, 10, 10)")
+				m := statementMapping("UPDATE total SET a = :a, b = b + :b WHERE id = :id", "id int64", "a int64", "b int64")
+				m.Keys = "q"
+				m.Source = tt.source
+				m.Values[2].Default = tt.fallback
+				if tt.source == flush.Lists {
+					m.Each = &flush.Each{Value: flush.EachJSON, Oldest: flush.Left}
+				} else {
+					m.Values[0].Field = "u"
+				}
+				env.EditMappings(m)
+				env.Do(tt.command...)
+
+				env.RunPass()
+
+				parked := env.AllParked()
+				assert.Len(t, parked, tt.parked)
+				for _, p := range parked {
+					assert.Contains(t, p.Reason, "default: 0")
+				}
+				env.AssertRows("SELECT b FROM total", tt.wantRow)
+			})
+		})
+	}
+}
+
 func TestClockMustNotChangeTheZoneOfATruncation(t *testing.T) {
 	t.Parallel()
 	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
@@ -76,6 +119,47 @@ func TestClockMustNotChangeTheZoneOfATruncation(t *testing.T) {
 			})
 		}
 	})
+}
+
+// The results follow https://www.postgresql.org/docs/current/functions-datetime.html#FUNCTIONS-DATETIME-TRUNC.
+func TestRoundingAlongsideTheClock(t *testing.T) {
+	t.Parallel()
+	const advice = "date_trunc('day', :at, 'Asia/Kathmandu') for a timestamptz column, or as in (:at AT TIME ZONE 'Asia/Kathmandu')"
+	for _, tt := range []struct{ column, value, want, wantErr string }{
+		{column: "timestamptz", value: "date_trunc('minute', :at)", want: "2027-01-31 20:20:00+00"},
+		{column: "timestamptz", value: "date_bin('15 minutes', :at, '2000-01-01')", want: "2027-01-31 20:15:00+00"},
+		{column: "timestamptz", value: "date_trunc('hour', :at)", wantErr: advice},
+		{column: "timestamp", value: "date_trunc('minute', :at)", wantErr: advice},
+		{column: "date", value: "date_bin('1 day', :at + interval '1 hour', '2000-01-01')", wantErr: "00:00 Asia/Kathmandu')"},
+		{column: "date", value: "date_bin('1 day', :at, '2000-01-01')", wantErr: "the origin of date_bin has none"},
+
+		{column: "timestamptz", value: "date_trunc('day', :at, 'Asia/Kathmandu')", want: "2027-01-31 18:15:00+00"},
+		{column: "timestamptz", value: "date_trunc('day', :at, 'UTC')", want: "2027-01-31 00:00:00+00"},
+		{column: "timestamptz", value: "date_bin('1 day', :at, '2000-01-01 00:00 Asia/Kathmandu')", want: "2027-01-31 18:15:00+00"},
+		{column: "timestamp", value: "date_trunc('day', (:at AT TIME ZONE 'Asia/Kathmandu'))", want: "2027-02-01 00:00:00"},
+		{column: "timestamp", value: "date_trunc('day', (:at AT TIME ZONE 'UTC'))", want: "2027-01-31 00:00:00"},
+		{column: "date", value: "date_trunc('day', (:at AT TIME ZONE 'Asia/Kathmandu'))", want: "2027-02-01"},
+		{column: "date", value: "date_bin('1 day', (:at AT TIME ZONE 'UTC'), '2000-01-01')", want: "2027-01-31"},
+	} {
+		t.Run(tt.column+" "+tt.value, func(t *testing.T) {
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE usage (id bigint, at " + tt.column + ", updated_at timestamptz)")
+				m := statementMapping("INSERT INTO usage VALUES (:id, "+tt.value+", now())", "id int64", "at timestamp")
+
+				err := env.WithMappings(m).Sink.CheckMappings(t.Context())
+
+				if tt.wantErr != "" {
+					assert.ErrorContains(t, err, tt.wantErr)
+					return
+				}
+				assert.NoError(t, err)
+				env.EditMappings(m)
+				env.SetMarked("edit:1", "at", "2027-01-31T20:20:30Z")
+				env.PassUntilIdle(env.NewSession())
+				env.AssertRows("SELECT count(*) FROM usage WHERE at = '"+tt.want+"'", "1")
+			})
+		})
+	}
 }
 
 func TestTimeWithoutOffsetIsParkedForAColumnWithAZone(t *testing.T) {

@@ -1,6 +1,13 @@
 package usersql
 
-import "slices"
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
 
 // selectingFunctions return one of their arguments.
 var selectingFunctions = []string{"COALESCE", "IFNULL", "GREATEST", "LEAST"}
@@ -10,13 +17,12 @@ var selectingFunctions = []string{"COALESCE", "IFNULL", "GREATEST", "LEAST"}
 func (s *Statement) FindCopies(param int) []Assignment {
 	uses := s.usesOf(param)
 	return slices.DeleteFunc(s.assignments(), func(a Assignment) bool {
-		return !slices.ContainsFunc(uses, func(i int) bool { return a.contains(i) && s.isCopied(i, a.span) })
+		return !slices.ContainsFunc(uses, func(i int) bool { return a.contains(i) && s.isCopied(span{start: i, end: i + 1}, a.span) })
 	})
 }
 
-// isCopied reports whether an expression can have the unchanged value of its token i.
-func (s *Statement) isCopied(i int, expression span) bool {
-	operand := span{start: i, end: i + 1}
+// isCopied reports whether an expression can have the unchanged value of an operand.
+func (s *Statement) isCopied(operand, expression span) bool {
 	for operand != expression {
 		open, closing, _ := s.Enclosing(operand.start, operand.end-1, "(", ")")
 		isArgument := s.At(operand.start-1).Is("(", ",") && s.At(operand.end).Is(")", ",")
@@ -57,6 +63,8 @@ func (s *Statement) DependsOnZone(i int, isInstant bool) bool {
 		switch function := s.functionAt(open); {
 		case function.Is("DATE_TRUNC"):
 			return len(s.listItems(open)) == 2 // a third argument names the zone
+		case function.Is("DATE_BIN"):
+			return s.BinsWithoutZone(closing - 1)
 		case function.Is("EXTRACT", "DATE_PART"):
 			return !s.At(open+1).Is("EPOCH", "'EPOCH'")
 		case function.Is("DATE", "TO_CHAR"):
@@ -69,6 +77,47 @@ func (s *Statement) DependsOnZone(i int, isInstant bool) bool {
 			return false
 		}
 	}
+}
+
+// BinsWithoutZone reports whether token i is in a call of date_bin whose origin is an instant without an offset.
+func (s *Statement) BinsWithoutZone(i int) bool {
+	open, closing, ok := s.Enclosing(i, i, "(", ")")
+	if !ok || !s.functionAt(open).Is("DATE_BIN") || s.At(closing-2).Is("TIMESTAMP") {
+		return false
+	}
+	return timeWithoutOffset.MatchString(s.At(closing - 1).Text)
+}
+
+// timeWithoutOffset matches a literal such as '2000-01-01' or '2000-01-01 06:00'.
+var timeWithoutOffset = regexp.MustCompile(`^'\d+-\d+-\d+([ T][\d:.]+)?'$`)
+
+// shortStep matches a unit of date_trunc or a stride of date_bin that is given in hours or less, such as '15 minutes'.
+var shortStep = regexp.MustCompile(`^'([1-9]\d{0,3})? *(microsecond|millisecond|second|minute|hour)s?'$`)
+
+var stepUnits = map[string]time.Duration{
+	"microsecond": time.Microsecond, "millisecond": time.Millisecond,
+	"second": time.Second, "minute": time.Minute, "hour": time.Hour,
+}
+
+// FindRoundedCopy returns the assignment that writes the parameter at token i after only rounding it down to a step of
+// hours or less, as in "at = date_trunc('minute', :at)".
+func (s *Statement) FindRoundedCopy(i int) (copied Assignment, step time.Duration, found bool) {
+	open, closing, ok := s.Enclosing(i, i, "(", ")")
+	if !ok || !s.functionAt(open).Is("DATE_TRUNC", "DATE_BIN") || !s.At(i-1).Is(",") {
+		return Assignment{}, 0, false
+	}
+	match := shortStep.FindStringSubmatch(strings.ToLower(s.At(i - 2).Text))
+	if match == nil {
+		return Assignment{}, 0, false
+	}
+	count, _ := strconv.Atoi(cmp.Or(match[1], "1"))
+
+	for _, a := range s.assignments() {
+		if a.contains(i) && s.isCopied(span{start: open - 1, end: closing + 1}, a.span) {
+			return a, time.Duration(count) * stepUnits[match[2]], true
+		}
+	}
+	return Assignment{}, 0, false
 }
 
 // beginsInterval reports whether token i starts an expression such as interval '1 day' or '1 day'::interval.
