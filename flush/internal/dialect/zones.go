@@ -26,7 +26,7 @@ func (r OffsetRule) Rejects(row []any) bool { return value.LacksOffset(row[r.ind
 
 func (r OffsetRule) Error() string {
 	return fmt.Sprintf("the time has no offset, and the database's time zone is %s: name the zone of the times in Redis, "+
-		"as in zone: Asia/Shanghai or zone: UTC (the former default), and retry", r.zone.name)
+		"as in zone: Asia/Shanghai or zone: UTC (the former default), and retry", r.zone.describe())
 }
 
 // needsOffsetRule reports whether the times for a column need an offset.
