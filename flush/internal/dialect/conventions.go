@@ -46,8 +46,7 @@ func (c Conventions) NeedsStoredIn(column string) bool {
 		return false
 	}
 	if !c.info.exists() {
-		_, createsDatetime := c.info.server.(mysql)
-		return createsDatetime
+		return c.info.server.facts().createsZonelessTimes
 	}
 	p := newPlan(c.info, []Column{{Name: column, Type: value.Type{Kind: value.Timestamp}}})
 	return p.storesUTCByDefault(0)

@@ -539,3 +539,24 @@ func mayStartTarget(stmt *usersql.Statement, i int) bool {
 func followsFromOrJoin(stmt *usersql.Statement, i int) bool {
 	return stmt.At(i-1).Is("FROM", "JOIN", "STRAIGHT_JOIN", "USING")
 }
+
+// requireStoredIn asks for the zone of the times that a statement seems to write to a DATETIME.
+func (b *mysqlBinding) requireStoredIn(ctx context.Context, q Queryer, stmt *usersql.Statement) error {
+	if !b.user.usesUTCByDefault(stmt) || stmt.Has("CONVERT_TZ") {
+		return nil
+	}
+	zone, err := b.readZone(ctx, q)
+	if err != nil || zone.isUTC() || utcName.MatchString(zone.name) {
+		return err
+	}
+
+	writtenTables, _ := findTables(stmt)
+	column, err := findUsedColumn(ctx, q, stmt, writtenTables, "datetime")
+	if column == "" {
+		return err
+	}
+	if zoneUse, err := b.findSessionZoneUse(ctx, q, stmt); err != nil || zoneUse != "" {
+		return err // StoredIn would shift such a statement's times
+	}
+	return b.user.askForStoredIn(stmt.Params, zone)
+}

@@ -1,13 +1,11 @@
 package dialect
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
@@ -56,54 +54,6 @@ func (p *plan) storesUTCByDefault(i int) bool {
 // usesUTCByDefault reports whether the statement has a timestamp parameter for which the mapping names no zone.
 func (s *Statements) usesUTCByDefault(stmt *usersql.Statement) bool {
 	return slices.ContainsFunc(stmt.Params, func(i int) bool { return defaultsToUTC(s.params[i]) })
-}
-
-// requireStoredIn asks for the zone of the times that a statement seems to write to a DATETIME.
-func (b *mysqlBinding) requireStoredIn(ctx context.Context, q Queryer, stmt *usersql.Statement) error {
-	if !b.user.usesUTCByDefault(stmt) || stmt.Has("CONVERT_TZ") {
-		return nil
-	}
-	zone, err := b.readZone(ctx, q)
-	if err != nil || zone.isUTC() || utcName.MatchString(zone.name) {
-		return err
-	}
-
-	writtenTables, _ := findTables(stmt)
-	column, err := findUsedColumn(ctx, q, stmt, writtenTables, "datetime")
-	if column == "" {
-		return err
-	}
-	if zoneUse, err := b.findSessionZoneUse(ctx, q, stmt); err != nil || zoneUse != "" {
-		return err // StoredIn would shift such a statement's times
-	}
-	return b.user.askForStoredIn(stmt.Params, zone)
-}
-
-// requireStoredIn asks for the zone of each parameter of statement i that the server reads as a time without one.
-func (b *postgresBinding) requireStoredIn(ctx context.Context, tx preparer, i int, text string) error {
-	stmt := b.user.parsed[i]
-	if !b.user.usesUTCByDefault(stmt) {
-		return nil
-	}
-	zone, err := b.readZone(ctx, tx)
-	if err != nil || utcName.MatchString(zone.name) {
-		return err
-	}
-
-	text = b.tag.appendTo(text)
-	prepared, err := tx.PrepareContext(ctx, text)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = prepared.Close() }()
-
-	const zonelessPositions = "SELECT p.n - 1 FROM pg_prepared_statements, unnest(parameter_types) WITH ORDINALITY AS p(type, n) " +
-		"WHERE statement = $1::text AND p.type = 'timestamp'::regtype"
-	positions, err := queryColumn[int](ctx, tx, zonelessPositions, text)
-	if err != nil {
-		return err
-	}
-	return b.user.askForStoredIn(lists.Map(positions, func(n int) int { return stmt.Params[n] }), zone)
 }
 
 // askForStoredIn returns an error for each of the given parameters that is a timestamp without a zone.

@@ -20,7 +20,7 @@ type sqlite struct {
 func newSQLite() server { return sqlite{schema: new(atomic.Pointer[sqliteSchema])} }
 
 var sqliteFacts = facts{
-	syntax:         usersql.Syntax{BacktickQuotes: true, BracketQuotes: true, AtPlaceholders: true, Strict: []string{"||"}},
+	syntax:         usersql.Syntax{BacktickQuotes: true, BracketQuotes: true, AtPlaceholders: true, Strict: []string{"||", "DATETIME"}},
 	reservedPrefix: "sqlite_",
 
 	types:       sqliteTypes,

@@ -9,7 +9,7 @@ import (
 var strictFunctions = []string{
 	"ABS", "CAST", "CEIL", "CEILING", "FLOOR", "MOD", "ROUND", "MAX", "MIN",
 	"LEFT", "LOWER", "SUBSTR", "SUBSTRING", "TRIM", "UPPER",
-	"DATE", "DATE_TRUNC", "DATETIME", "FROM_UNIXTIME", "TO_TIMESTAMP",
+	"DATE", "DATE_TRUNC", "FROM_UNIXTIME", "TO_TIMESTAMP",
 }
 
 // FindClearedColumns returns the assignments that evidently replace a stored value with NULL if a parameter is NULL, as
