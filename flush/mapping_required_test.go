@@ -326,6 +326,13 @@ func TestColumnWithoutZoneRequiresStoredIn(t *testing.T) {
 			checkTableCase(t, tt, custom, "stored_in", func(m *flush.Mapping) { m.Values[1].StoredIn = "UTC" })
 		})
 	}
+
+	t.Run("sql that also truncates the time", func(t *testing.T) {
+		truncating := custom
+		truncating.SQL = []string{"INSERT INTO t (id, v, day) VALUES (:id, :v, date_trunc('day', :v))"}
+		tt := tableCase{server: "PostgreSQL", columns: "id int PRIMARY KEY, v timestamp, day timestamptz"}
+		checkTableCase(t, tt, truncating, "stored_in", func(*flush.Mapping) {})
+	})
 }
 
 func TestStatingDefaultsIsNoEdit(t *testing.T) {
