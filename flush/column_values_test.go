@@ -55,20 +55,20 @@ func TestSerializedValuesAreDecodedOrParked(t *testing.T) {
 	tests := map[Source][]struct {
 		column Column
 		input  string
-		want   outcome
+		want   outcome // in a mirror
 		update outcome // with write: update, if it differs from want
 		quoted outcome // with quoted: true, if it differs from update
 	}{
 		Strings: {
-			{column: number, input: `"5"`, want: storedAs("5")},
-			{column: number, input: `["java.lang.Long",5]`, want: storedAs("5")},
-			{column: number, input: `-5L`, want: storedAs("-5")},
+			{column: number, input: `"5"`, want: needsQuoted, update: storedAs("5")},
+			{column: number, input: `["java.lang.Long",5]`, want: needsQuoted, update: storedAs("5")},
+			{column: number, input: `-5L`, want: needsQuoted, update: storedAs("-5")},
 			{column: number, input: `5B`, want: needsQuoted, quoted: storedAs("5")},
 			{column: number, input: `["a",5]`, want: parkedFor("not a 64")},
 			{column: number, input: `["a.B",5,6]`, want: parkedFor("not a 64")},
 			{column: number, input: `null`, want: parkedFor("nulls"), quoted: storedAs("NULL")},
-			{column: Column{Type: Float64}, input: `1.5D`, want: storedAs("1.5")},
-			{column: Column{Type: Bool}, input: `"true"`, want: storedAs("true")},
+			{column: Column{Type: Float64}, input: `1.5D`, want: needsQuoted, update: storedAs("1.5")},
+			{column: Column{Type: Bool}, input: `"true"`, want: needsQuoted, update: storedAs("true")},
 			{
 				column: Column{Type: UUID}, input: strings.Repeat("1", 31) + "D",
 				want: storedAs(`"11111111-1111-1111-1111-11111111111d"`),
@@ -76,15 +76,15 @@ func TestSerializedValuesAreDecodedOrParked(t *testing.T) {
 			{column: text, input: `"5L"`, want: storedAs(`"\"5L\""`), quoted: storedAs(`"5L"`)},
 			{column: text, input: `"a" "b"`, want: storedAs(`"\"a\" \"b\""`)},
 			{column: json, input: `"[1]"`, want: storedAs(`"\"[1]\""`), quoted: storedAs(`"[1]"`)},
-			{column: json, input: `Set[1L,"2L"]`, want: storedAs(`"[1,\"2L\"]"`)},
+			{column: json, input: `Set[1L,"2L"]`, want: needsQuoted, update: storedAs(`"[1,\"2L\"]"`)},
 			{column: json, input: `[1L2]`, want: parkedFor("not JSON")},
 
-			{column: date, input: `20261225`, want: storedAs(`"2026-12-25"`)},
+			{column: date, input: `20261225`, want: parkedFor("date(yyyymmdd)"), update: storedAs(`"2026-12-25"`)},
 			{column: date, input: `20260230`, want: parkedFor("not a date")},
-			{column: date, input: `2026/12/25`, want: storedAs(`"2026-12-25"`)},
+			{column: date, input: `2026/12/25`, want: parkedFor("not a date"), update: storedAs(`"2026-12-25"`)},
 			{
 				column: timestamp, input: `2026-12-25T18:00[Asia/Shanghai]`,
-				want: storedAs("2026-12-25T10:00:00Z"),
+				want: parkedFor("zone:"), update: storedAs("2026-12-25T10:00:00Z"),
 			},
 			{column: timestamp, input: `2026-12-25 18:00 EST`, want: parkedFor("not a timestamp")},
 			{column: berlin, input: `2026-03-29 02:30`, want: storedAs("2026-03-29T01:30:00Z")}, // skipped hour
@@ -101,19 +101,11 @@ func TestSerializedValuesAreDecodedOrParked(t *testing.T) {
 		},
 		Documents: {
 			{column: number, input: javaText, want: java},
-			{column: number, input: `"{\"n\":1}"`, want: storedAs("1")},
-			{column: number, input: `["a.B",{"n":1L}]`, want: storedAs("1")},
+			{column: number, input: `"{\"n\":1}"`, want: needsQuoted, update: storedAs("1")},
+			{column: number, input: `["a.B",{"n":1L}]`, want: needsQuoted, update: storedAs("1")},
 			{column: number, input: `{"other":1}`, want: storedAs("NULL")},
 			{column: Column{Type: Int64, Field: "1.n"}, input: `["a.B",{"n":1}]`, want: storedAs("1")},
-			{column: Column{Type: Int64, Field: "a.n"}, input: `{"a":"{\"n\":1}"}`, want: storedAs("1")},
-			{
-				column: Column{Type: JSON, Field: "."}, input: `"[1]"`,
-				want: storedAs(`"\"[1]\""`), update: storedAs(`"[1]"`),
-			},
-			{
-				column: Column{Type: Text, Field: "."}, input: `"[1]"`,
-				want: storedAs(`"[1]"`), update: parkedFor("object or array"),
-			},
+			{column: Column{Type: Int64, Field: "a.n"}, input: `{"a":"{\"n\":1}"}`, want: needsQuoted, update: storedAs("1")},
 			{column: text, input: `{"n":"null"}`, want: storedAs(`"null"`)},
 		},
 	}
@@ -131,7 +123,6 @@ func TestSerializedValuesAreDecodedOrParked(t *testing.T) {
 				})
 			}
 			run("mirror", Mapping{}, tt.want)
-			run("mirror with stated defaults", Mapping{Write: Upsert, Absent: AbsentNull}, tt.want)
 			run("update", Mapping{Write: Update}, cmp.Or(tt.update, tt.want))
 			run("quoted", Mapping{Quoted: true}, cmp.Or(tt.quoted, tt.update, tt.want))
 		}

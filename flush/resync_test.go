@@ -107,7 +107,7 @@ func TestResyncKeepsHaltOfMergingMapping(t *testing.T) {
 	result := env.Resync()
 
 	assert.False(t, result.HoldEnded, "the job must stay halted")
-	assert.Contains(t, result.Halted, "mirrors that overwrite whole rows")
+	assert.Contains(t, result.Halted, "plain mirrors")
 	env.RequireHalted(env.NewSession())
 }
 

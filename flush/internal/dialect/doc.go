@@ -59,7 +59,7 @@
 //
 // Column defaults and triggers normally evaluate now() in the database's time zone. They use UTC in these cases:
 //
-//   - A mirror writes to a versioned table.
+//   - A plain mirror writes to a versioned table.
 //   - The trigger is deferred.
 //   - A text or date value is written to a column with a time zone.
 //   - On PostgreSQL, a timestamp is written to a text column, or a text value to a composite type.

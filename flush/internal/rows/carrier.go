@@ -107,25 +107,32 @@ func (m *Mapper) convertCarried(it *Item, c *resolvedColumn, from *carrier) (any
 	m.hasReadCarrier.Store(true)
 
 	text, _ := m.fieldOf(it, from.field)
-	raw, err := from.readPath(text)
+	raw, err := from.readPath(text, m.quoting)
 	if err != nil {
 		return nil, err
 	}
-	return c.convertJSON(raw)
+	return c.convertJSON(raw, m.quoting)
 }
 
 // readPath returns the JSON at the carrier's path in text. If the path is missing, it returns "", and also an
 // error if there is a near miss.
-func (c *carrier) readPath(text string) (raw string, err error) {
-	text, err = readJSON(text)
+func (c *carrier) readPath(text string, q Quoting) (raw string, err error) {
+	text, err = q.readJSON(text)
 	if err != nil {
 		return "", err
+	}
+
+	// A Verbatim mapping normally removes no wrapping. Inside a carrier, it does so where the wrapping is unambiguous
+	// (Evident).
+	innerQuoting := q
+	if q == Verbatim {
+		innerQuoting = Evident
 	}
 
 	// follow fills reached with the JSON at each step of the path: for "a.b", the whole document, then a, then b.
 	const onlyPath = 0 // the index of c.path in c.tree
 	reached := make([]string, len(c.tree.steps))
-	c.tree.follow(skipSpace(text), reached)
+	c.tree.follow(skipSpace(text), innerQuoting, reached)
 	if raw := c.tree.valueAt(onlyPath, reached); raw != "" {
 		return raw, nil
 	}
@@ -134,7 +141,7 @@ func (c *carrier) readPath(text string) (raw string, err error) {
 	// columns are missing, but only this column's path is known here.
 	const allPathsMissing = false
 	deepest, rest := c.tree.lastReached(c.path, reached)
-	return "", checkMissingPath(unwrapContainer(deepest), c.path, rest, []string{c.path}, allPathsMissing)
+	return "", checkMissingPath(q.unwrapContainer(deepest), c.path, rest, []string{c.path}, allPathsMissing)
 }
 
 // HasReadCarrier reports whether the mapper has ever looked for a column inside the JSON of a field.

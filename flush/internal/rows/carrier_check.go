@@ -12,7 +12,7 @@ import (
 // reads "status.reason", and the hash has "status" instead. The first matching case applies:
 //
 //	status is a serialized object that seems to contain "reason"  rejected
-//	another column's field exists, or the mapping is a mirror     warning, because "status" may be unrelated
+//	another column's field exists, or the mapping is Verbatim     warning, because "status" may be unrelated
 //	otherwise                                                     rejected
 func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
 	if !m.hasCarrierOnlyFields() {
@@ -40,7 +40,7 @@ func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
 	if bad == nil {
 		return nil
 	}
-	mayBeUnrelated := anyFieldExists || m.IsMirror
+	mayBeUnrelated := anyFieldExists || m.quoting == Verbatim
 	bad.IsWarning = mayBeUnrelated && !anyHidesValue
 	return bad
 }

@@ -118,7 +118,7 @@ func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 		return false
 	}
 
-	raw, _ := chosen.readPath(text)
+	raw, _ := chosen.readPath(text, m.quoting)
 	hasPath := raw != ""
 	if hasPath || m.isArrayColumn(column) {
 		return true

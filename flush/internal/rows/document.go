@@ -11,17 +11,31 @@ import (
 // A document is an item's payload, validated as JSON. Some serializers encode a document twice, so that {"id":7} is
 // stored as the JSON string "{\"id\":7}". Otherwise, stored and decoded are equal.
 type document struct {
-	stored  string // the payload as standard JSON
-	decoded string // the same without the second encoding
+	stored  string  // the payload as standard JSON
+	decoded string  // the same without the second encoding
+	quoting Quoting // the setting with which the payload was parsed
 }
 
 // convertDocument fills the columns that read a JSON path. It returns a rejection, a warning or nil.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
-	payload, err := readJSON(it.payload())
+	bad := m.convertPaths(it, m.quoting, row)
+	if bad.IsRejected() && m.quoting == Verbatim {
+		// The item stays rejected. The second attempt only shows whether to suggest "quoted: true".
+		worksIfQuoted := m.convertPaths(it, Quoted, row) == nil
+		if worksIfQuoted {
+			bad.Reason += hintQuoted
+		}
+	}
+	return bad
+}
+
+// convertPaths parses the item's payload as JSON with the quoting q, and fills the columns that read a path in it.
+func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
+	payload, err := q.readJSON(it.payload())
 	if err != nil {
 		return &BadValue{Reason: err.Error()}
 	}
-	doc := &document{stored: payload, decoded: decodeNestedJSON(payload)}
+	doc := &document{stored: payload, decoded: q.decodeNestedJSON(payload), quoting: q}
 
 	// Look up all paths in one walk. For the paths "user.id" and "user.name", stepValues might receive:
 	//
@@ -30,7 +44,7 @@ func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	stepCount := len(m.paths.steps)
 	stepValues := make([]string, 0, 32) // stays on the stack for most mappings
 	stepValues = slices.Grow(stepValues, stepCount)[:stepCount]
-	m.paths.follow(doc.decoded, stepValues)
+	m.paths.follow(doc.decoded, q, stepValues)
 
 	nearMiss := m.findPathNearMiss(it, doc, stepValues)
 	if nearMiss.IsRejected() {
@@ -55,7 +69,7 @@ func (m *Mapper) findPathNearMiss(it *Item, doc *document, stepValues []string) 
 
 		// For "user.name" in {"user": {"id": 7}}, deepest is {"id": 7} and rest is "name".
 		deepest, rest := m.paths.lastReached(c.Field, stepValues)
-		parent := unwrapContainer(deepest)
+		parent := doc.quoting.unwrapContainer(deepest)
 		if err := checkMissingPath(parent, c.Field, rest, m.Fields, noneFound); err != nil {
 			return err
 		}
@@ -75,7 +89,7 @@ func (m *Mapper) fillPathColumns(it *Item, doc *document, stepValues []string, r
 		}
 
 		var err error
-		row[column], err = c.convertJSON(raw)
+		row[column], err = c.convertJSON(raw, doc.quoting)
 		if err != nil {
 			return c.Refuse(err)
 		}
@@ -105,14 +119,8 @@ func (m *Mapper) requiresSomePath() bool {
 //	$name, name, position  the element's map key or array index (see isElementNameColumn)
 func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc *document, stepValues []string) string {
 	isJSONColumn := c.Type.Kind == value.JSON
-	if c.Field == WholeField {
-		// A mirror copies a whole document as Redis has it, as it does a string.
-		if m.IsMirror && c.Quoting != Quoted {
-			return doc.stored
-		}
-		if isJSONColumn {
-			return storableForm(doc.stored, doc.decoded)
-		}
+	if isJSONColumn && c.Field == WholeField {
+		return storableForm(doc.stored, doc.decoded)
 	}
 	if raw := m.paths.valueAt(c.index, stepValues); raw != "" {
 		return raw

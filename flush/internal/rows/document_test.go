@@ -44,7 +44,7 @@ func FuzzPaths(f *testing.F) {
 		}
 
 		reached := make([]string, len(m.paths.steps))
-		m.paths.follow(text, reached)
+		m.paths.follow(text, Verbatim, reached)
 		assert.Equal(t, reached[m.paths.ends[0]], string(want), path, text)
 		assert.Equal(t, removeJavaTypes(text), text)
 	})

@@ -48,6 +48,12 @@ func TestMissingPathIsParkedIfFoundElsewhere(t *testing.T) {
 		parkedIfSomeFound, parkedIfNoneFound bool
 	}{
 		{path: "name", document: `{"Name": 1}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "name", document: `["com.example.User", {"name": 1}]`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{path: "name", document: `"{\"name\": 1}"`, parkedIfSomeFound: true, parkedIfNoneFound: true},
+		{
+			path: "address.city", document: `{"address": ["java.util.HashMap", {"city": 1}]}`,
+			parkedIfSomeFound: true, parkedIfNoneFound: true,
+		},
 		{path: "address.city", document: `{"address": {"City": 1}}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
 		{path: "address.city", document: `{"address.city": 1}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
 		{path: "name", document: `{"attributes": {"name": 1}}`, parkedIfSomeFound: true, parkedIfNoneFound: true},
@@ -60,7 +66,7 @@ func TestMissingPathIsParkedIfFoundElsewhere(t *testing.T) {
 			t.Run(fmt.Sprintf("%s in %s, noneFound=%t", tt.path, tt.document, noneFound), func(t *testing.T) {
 				tree := newPathTree([]string{tt.path})
 				reached := make([]string, len(tree.steps))
-				tree.follow(tt.document, reached)
+				tree.follow(tt.document, Verbatim, reached)
 				raw, rest := tree.lastReached(tt.path, reached)
 				err := checkMissingPath(raw, tt.path, rest, []string{tt.path, "Mapped"}, noneFound)
 				assert.Equal(t, err != nil, want, err)

@@ -159,8 +159,8 @@ func (m *Mapper) checkEntryHasField(it *Item, unmapped []string) *BadValue {
 //
 //	Other columns found   noneFound  An error becomes
 //	nothing               true       a rejection
-//	only the whole value  true       a warning in a mirror, otherwise a rejection
-//	a named field         false      a warning in a mirror, otherwise a rejection
+//	only the whole value  true       a warning with Verbatim quoting, otherwise a rejection
+//	a named field         false      a warning with Verbatim quoting, otherwise a rejection
 func (m *Mapper) findNearMiss(
 	exists func(c *resolvedColumn) bool,
 	checkMissing func(c *resolvedColumn, noneFound bool) error,
@@ -176,7 +176,7 @@ func (m *Mapper) findNearMiss(
 		if err := checkMissing(c, noneFound); err != nil {
 			anyColumnHasValue := found != foundNothing
 			bad := c.Refuse(err)
-			bad.IsWarning = m.IsMirror && anyColumnHasValue
+			bad.IsWarning = m.quoting == Verbatim && anyColumnHasValue
 			return bad
 		}
 	}

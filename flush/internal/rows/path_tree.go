@@ -67,7 +67,7 @@ func (t *pathTree) findChild(parent int, name string) (int, bool) {
 
 // follow walks a valid JSON document, and stores the raw value of step i in reached[i]. If an object has duplicate
 // names, the last one wins.
-func (t *pathTree) follow(root string, reached []string) {
+func (t *pathTree) follow(root string, q Quoting, reached []string) {
 	reached[rootStep] = root
 	for i := range t.steps {
 		if reached[i] == "" || t.steps[i].children == nil {
@@ -75,10 +75,10 @@ func (t *pathTree) follow(root string, reached []string) {
 		}
 
 		// A path continues into JSON that is encoded in a string.
-		raw := decodeNestedJSON(reached[i])
+		raw := q.decodeNestedJSON(reached[i])
 
 		// Read Jackson's ["com.example.User", {"id": 7}] twice: as an object for "id", and as an array for "1.id".
-		inner := openObject(raw)
+		inner := q.openObject(raw)
 		if hasClassName := len(inner) < len(raw); hasClassName {
 			t.readChildren(i, inner, reached)
 		}
@@ -117,11 +117,12 @@ func (t *pathTree) lastReached(path string, reached []string) (raw, rest string)
 }
 
 // unwrapContainer removes the two wrappings that can hide members: a JSON string, and Jackson's class name.
-func unwrapContainer(raw string) string { return openObject(decodeNestedJSON(raw)) }
+func (q Quoting) unwrapContainer(raw string) string { return q.openObject(q.decodeNestedJSON(raw)) }
 
-// openObject returns the object in Jackson's [class, object], and other valid JSON unchanged.
-func openObject(raw string) string {
-	if inner := removeClass(raw); inner[0] == '{' {
+// openObject returns the object in Jackson's [class, object], and other valid JSON unchanged. With Verbatim, which
+// turns unwrapping off, it always returns raw.
+func (q Quoting) openObject(raw string) string {
+	if inner := removeClass(raw); q != Verbatim && inner[0] == '{' {
 		return inner
 	}
 	return raw

@@ -176,9 +176,15 @@ func TestTimeWithoutOffsetIsParkedForAColumnWithAZone(t *testing.T) {
 	}{
 		"table":            {mapping: into("seen", ""), parked: 1},
 		"versioned mirror": {mapping: into("versioned", ""), parked: 1},
-		"sql":              {mapping: statementMapping("INSERT INTO seen VALUES (:id, :at)", "id int64", "at timestamp"), parked: 1},
-		"stated zone":      {mapping: into("seen", "UTC")},
-		"text column":      {mapping: into("labeled", "")},
+		"plain mirror": {
+			mapping: flush.Mapping{
+				Keys: "edit:{id}", Table: "versioned", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("at timestamp"),
+			},
+			parked: 1,
+		},
+		"sql":         {mapping: statementMapping("INSERT INTO seen VALUES (:id, :at)", "id int64", "at timestamp"), parked: 1},
+		"stated zone": {mapping: into("seen", "UTC")},
+		"text column": {mapping: into("labeled", "")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			flushtest.ForDatabases(t, []string{"PostgreSQL", "MariaDB"}, func(t *testing.T, env *flushtest.Env) {

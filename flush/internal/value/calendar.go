@@ -12,8 +12,12 @@ import (
 // Calendar is valid: it uses UTC and accepts none of the extra formats. A Calendar is safe for concurrent use.
 type Calendar struct {
 	Zone          *time.Location // for times without a zone or offset; nil means UTC
+	IsStrict      bool           // it accepts none of the extra formats either
 	zonesBySuffix sync.Map       // caches the *time.Location for a suffix such as " Europe/Berlin"
 }
+
+// HasExtraFormats reports whether the calendar enables the extra formats.
+func (c *Calendar) HasExtraFormats() bool { return c != nil && !c.IsStrict }
 
 func (c *Calendar) hasZone() bool { return c != nil && c.Zone != nil }
 
@@ -54,7 +58,7 @@ func (c *Calendar) readOffset(suffix string, wall wallTime) (int64, bool) {
 
 // loadNamedZone loads and caches the zone that a suffix names. A nil Calendar accepts no names.
 func (c *Calendar) loadNamedZone(suffix string) (*time.Location, bool) {
-	if c == nil {
+	if !c.HasExtraFormats() {
 		return nil, false
 	}
 	if cached, ok := c.zonesBySuffix.Load(suffix); ok {

@@ -11,7 +11,7 @@ import (
 // 20261225, 2026/12/25 and [2026,12,25] all become 2026-12-25. Other input is unchanged.
 func (c *Calendar) normalize(s string) string {
 	const shortestFormat = "20060102"
-	if c == nil || len(s) < len(shortestFormat) {
+	if !c.HasExtraFormats() || len(s) < len(shortestFormat) {
 		return s
 	}
 

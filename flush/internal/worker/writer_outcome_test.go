@@ -33,15 +33,15 @@ func TestTimestampInWrongUnitIsStoredWithOneWarning(t *testing.T) {
 	assert.NotContains(t, logged, "column=made")
 }
 
-// A mirror writes NULL and warns once. Other mappings park the key.
+// A plain mirror writes NULL and warns once. Other mappings park the key.
 func TestMissingFieldWithSimilarNameWarnsOrParks(t *testing.T) {
 	t.Parallel()
-	document, stream, partial := flushtest.Players(), flushtest.Players(), flushtest.Players()
+	document, stream, named := flushtest.Players(), flushtest.Players(), flushtest.Players()
 	document.Keys, document.Table, document.Source = "document:{id}", "document", flush.Documents
 	stream.Keys, stream.Table, stream.Source = "stream:{id}", "stream", flush.Streams
 	stream.Columns = append(stream.Columns, flush.Column{Name: "entry", Field: "id", Type: flush.Text})
-	partial.Keys, partial.Table, partial.Absent = "partial:{id}", "partial", flush.AbsentKeep
-	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, partial)
+	named.Keys, named.Table, named.Name = "named:{id}", "named", "named"
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, named)
 	var log bytes.Buffer
 	engine := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 
@@ -50,15 +50,15 @@ func TestMissingFieldWithSimilarNameWarnsOrParks(t *testing.T) {
 		env.SetMarked("player:1"+id, "name", "Bob", "Points", "1")
 		env.DoMarked("document:"+id, "SET", `{"points": 5, "data": {"items": [{"name": "socks"}]}}`)
 		env.DoMarked("stream:"+id, "XADD", "1-1", "points", "7", "NAME", "Dan")
-		env.SetMarked("partial:"+id, "name", "Bob", "Points", "1")
+		env.SetMarked("named:"+id, "name", "Bob", "Points", "1")
 		env.AssertStats(env.RunPassWith(env.Begin(engine)), flush.Stats{Keys: 5, Upserts: 4, Parked: 1})
 	}
-	env.DoMarked("document:3", "SET", `{"data": {"points": 1}}`)
+	env.DoMarked("document:3", "SET", `["com.example.Player", {"points": 1}]`)
 	env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Parked: 1})
 
 	env.AssertRows(flushtest.SelectPlayers, "1 - 1;2 - 1;11 Bob -;12 Bob -")
 	env.AssertRows("SELECT name, score FROM document UNION ALL SELECT name, score FROM stream", "- 5;- 5;- 7;- 7")
-	env.AssertParked("partial:1", "Points")
+	env.AssertParked("named:1", "Points")
 	assert.Equal(t, strings.Count(log.String(), "similar name"), 4, "one warning per column", log.String())
 
 	found, err := engine.Verify(t.Context(), env.Sink, flush.VerifyOptions{Table: "player"})
