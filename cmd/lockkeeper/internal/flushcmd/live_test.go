@@ -64,7 +64,7 @@ func listedIn(set string) incrementFunc {
 func changeCaptures() map[string]changeCapture {
 	const (
 		hashes  = `keys: "c:{id}", key: {id: int64}, columns: {n: int64}`
-		fields  = `keys: c, each: {name: "{id}"}, key: {id: int64}, columns: {n: {type: int64, field: value}}`
+		fields  = `keys: c, each: {name: "{id}"}, missing: keep, key: {id: int64}, columns: {n: {type: int64, field: value}}`
 		streams = `keys: "c:{id}", source: stream, key: {id: int64}, columns: {entry: {type: text, field: id}, n: int64}`
 		taken   = `keys: "c:{id}", source: string, take: true, key: {id: int64}, columns: {n: {type: int64, merge: add}}`
 	)
