@@ -266,10 +266,7 @@ func TestOpenExplainsServerErrors(t *testing.T) {
 			if database.IsMySQL() {
 				option = "tls=true"
 			}
-			want := "enable TLS on the server, or disable it in the URL"
-			if kind == "MySQL" || kind == "MariaDB" && hasTLS(t, database) { // they generate a certificate
-				want = "certificate is not trusted"
-			}
+			const want = "enable TLS on the server, or disable it in the URL"
 			check(t, editURL(t, database.URL, setQuery(option)), want, "")
 		})
 
