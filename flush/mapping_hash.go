@@ -163,16 +163,15 @@ func hashAliases(mappings []Mapping) map[string]string {
 	return aliases
 }
 
-// chooseReportedHash returns the hash that the oldest worker with an equivalent config reports. Observers and earlier
-// releases compare reports without aliases, and would otherwise see an edit during a rolling upgrade.
-func chooseReportedHash(me Member, others []Member, aliases map[string]string) string {
-	resolve := func(m Member) string { return cmp.Or(aliases[m.Config], m.Config) }
-	oldest := me
-	for _, other := range others {
-		isOlder := cmp.Or(other.Started.Compare(oldest.Started), cmp.Compare(other.ID, oldest.ID)) < 0
-		if isOlder && resolve(other) == resolve(me) {
-			oldest = other
+// chooseReportedHash returns the hash that a worker reports, where own is the verbatim hash of its config. It prefers
+// that of a worker which states fewer defaults, because such a worker has no alias for own, and neither has an observer.
+// They would otherwise see an edit during a rolling upgrade.
+func chooseReportedHash(own string, members []Member, aliases map[string]string) string {
+	resolve := func(hash string) string { return cmp.Or(aliases[hash], hash) }
+	for _, member := range members {
+		if member.Config != own && resolve(member.Config) == resolve(own) {
+			return member.Config
 		}
 	}
-	return oldest.Config
+	return own
 }

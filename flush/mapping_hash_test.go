@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
@@ -129,6 +130,28 @@ func TestUpgradedJobKeepsTheHashesOfRelease17(t *testing.T) {
 	assert.Equal(t, aliases["a842e4c2645a"], job, partlyStated)
 	assert.Equal(t, aliases["d5899786b7bc"], job, partlyStated)
 	assert.Equal(t, aliases["e1fda69243f9"], users, partlyStated)
+}
+
+func TestChooseReportedHash(t *testing.T) {
+	t.Parallel()
+	aliases := map[string]string{"stated": "plain", "partly stated": "plain"}
+	now := time.Now()
+	me := Member{Config: "stated", Started: now}
+	for _, tt := range []struct {
+		name  string
+		other Member
+		want  string
+	}{
+		{name: "same config", other: Member{Config: "stated"}, want: "stated"},
+		{name: "edited config", other: Member{Config: "edited"}, want: "stated"},
+		{name: "older worker without defaults", other: Member{Config: "plain", Started: now.Add(-time.Hour)}, want: "plain"},
+		{name: "newer worker without defaults", other: Member{Config: "plain", Started: now.Add(time.Hour)}, want: "plain"},
+		{name: "fewer defaults", other: Member{Config: "partly stated", Started: now.Add(time.Hour)}, want: "partly stated"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			assert.Equal(t, chooseReportedHash(me.Config, []Member{me, tt.other}, aliases), tt.want)
+		})
+	}
 }
 
 func TestLargeJobHasFewSpellings(t *testing.T) {
