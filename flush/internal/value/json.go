@@ -3,6 +3,7 @@ package value
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -33,6 +34,11 @@ func isWellFormedJSON(s string) bool { return !tooDeep(s) && json.Valid([]byte(s
 
 // tooDeep reports whether arrays and objects in s are nested deeper than maxNesting. s need not be valid JSON.
 func tooDeep(s string) bool {
+	// Counting is much faster than parsing, and rules out nearly every document.
+	if strings.Count(s, "{")+strings.Count(s, "[") <= maxNesting {
+		return false
+	}
+
 	depth := 0
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
