@@ -1,7 +1,5 @@
 package batch
 
-import "slices"
-
 // An Attempt holds the results of one transaction. The transaction only modifies Results, so after a rollback, Changes
 // can be tried again as they are.
 type Attempt struct {
@@ -9,9 +7,9 @@ type Attempt struct {
 	Results []Change // a copy of each change, with the fate that it has if the transaction commits
 }
 
-// NewAttempt returns an attempt that has no results yet.
-func NewAttempt(changes []Change) *Attempt {
-	return &Attempt{Changes: changes, Results: slices.Clone(changes)}
+// NewAttempt returns an attempt that has no results yet. It takes ownership of buffer, which may be nil.
+func NewAttempt(changes, buffer []Change) *Attempt {
+	return &Attempt{Changes: changes, Results: append(buffer[:0], changes...)}
 }
 
 // Restart discards the results, so that the transaction can be repeated.

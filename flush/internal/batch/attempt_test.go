@@ -11,7 +11,7 @@ import (
 // A sum that outlived its transaction would be stored in place of the entry, and count the older increments twice.
 func TestAttemptLeavesNoResultsAfterARollback(t *testing.T) {
 	changes := []batch.Change{{Taken: &batch.Taken{ID: 7}}}
-	attempt := batch.NewAttempt(changes)
+	attempt := batch.NewAttempt(changes, nil)
 	attempt.Results[0].Assign(batch.Fate{Action: batch.Wait, Why: batch.LockedRow})
 	attempt.Results[0].MergeInto(&dialect.ParkedEntry{ID: 3})
 
@@ -21,7 +21,7 @@ func TestAttemptLeavesNoResultsAfterARollback(t *testing.T) {
 }
 
 func TestCommitWritesOnlyUndecidedChanges(t *testing.T) {
-	attempt := batch.NewAttempt(make([]batch.Change, 2))
+	attempt := batch.NewAttempt(make([]batch.Change, 2), nil)
 	attempt.Results[1].Assign(batch.Fate{Action: batch.Wait, Why: batch.LockedRow})
 
 	attempt.Commit()
@@ -40,7 +40,7 @@ func TestChangeThatBecameSeveralWaitsIfAnyOfThemDoes(t *testing.T) {
 		"a repeated write succeeds":    {before: locked, first: written, second: written, want: written},
 	} {
 		t.Run(name, func(t *testing.T) {
-			attempt := batch.NewAttempt(make([]batch.Change, 2))
+			attempt := batch.NewAttempt(make([]batch.Change, 2), nil)
 			attempt.Results[0].Assign(tc.first)
 			attempt.Results[1].Assign(tc.second)
 			var outer batch.Change

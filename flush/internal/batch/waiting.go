@@ -1,8 +1,6 @@
 package batch
 
 import (
-	"slices"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -43,7 +41,7 @@ func (b *Batch) RecordCommitted(changes []Change) {
 
 	// Most batches have one transaction, so the first one's changes aren't copied.
 	if b.Committed == nil {
-		b.Committed = slices.Clip(changes)
+		b.Committed = changes
 	} else {
 		b.Committed = append(b.Committed, changes...)
 	}

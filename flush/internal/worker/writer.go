@@ -3,6 +3,7 @@ package worker
 import (
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -34,11 +35,12 @@ type writer struct {
 	// Transactions.
 	sink            Sink
 	trace           Trace
-	commits         commitFilter  // selects the rows for Trace.Committed
-	txNumber        int64         // the sequence number of the last transaction
-	sizer           *sizing.Sizer // adapts the size of batches and transactions to the database's speed
-	turn            readersTurn   // the pause that is owed to the application's queries
-	suspectsTimeout bool          // a transaction may have hit a server timeout, and no pass has succeeded since
+	commits         commitFilter   // selects the rows for Trace.Committed
+	txNumber        int64          // the sequence number of the last transaction
+	sizer           *sizing.Sizer  // adapts the size of batches and transactions to the database's speed
+	turn            readersTurn    // the pause that is owed to the application's queries
+	spareResults    []batch.Change // memory from the last batch, for the results of the next transaction
+	suspectsTimeout bool           // a transaction may have hit a server timeout, and no pass has succeeded since
 
 	// Changes that are waiting for a retry.
 	waiting        *retry.WaitList

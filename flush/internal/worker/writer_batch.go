@@ -49,6 +49,11 @@ func (w *writer) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, err
 	}
 	w.parents.RecordReread(b.MovedMarks[w.job.Keys.Waiting])
 
+	// The receipt doesn't refer to the results. Allocating them for each batch would slow a queue on SQLite by 6%.
+	clear(b.Committed)
+	w.spareResults = b.Committed
+	b.Committed = nil
+
 	if delay := time.Until(earliestEnd); delay > 0 {
 		_ = backoff.Sleep(ctx, delay, nil) // if ctx is canceled, the acknowledgment reports it
 	}

@@ -57,9 +57,11 @@ func (w *writer) writePart(ctx context.Context, b *pendingBatch, p part) (next [
 		return []part{{changes: rest}}, nil
 	}
 
+	attempt := batch.NewAttempt(changes, w.spareResults)
+	w.spareResults = nil
 	w.txNumber++
 	tx := w.runTransaction(ctx, transaction{
-		Attempt:   batch.NewAttempt(changes),
+		Attempt:   attempt,
 		limits:    w.limitsFor(b, changes),
 		position:  b.position,
 		isPartial: len(rest) > 0,
