@@ -28,10 +28,11 @@ func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan
 }
 
 func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
-	control, err := s.readControlOrHalt(ctx)
+	control, waited, err := s.readControlOrHalt(ctx)
 	if err != nil {
 		return err
 	}
+	s.waited = waited
 	if err := s.requireAcceptedMapping(control); err != nil {
 		return err
 	}
@@ -61,9 +62,14 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 }
 
 // readControlOrHalt returns the control hash. If Redis has lost the job's own state, it halts the job and fails.
-func (f *Finder) readControlOrHalt(ctx context.Context) (ledger.Control, error) {
+//
+// On a new cluster, it waits for the creation of the canary keys, which can take seconds. Later scans don't repeat
+// that work, so waited must not lengthen the cooldown.
+func (f *Finder) readControlOrHalt(ctx context.Context) (control ledger.Control, waited time.Duration, err error) {
+	began := time.Now()
 	// Given no application keys, the guard checks only the job's own.
-	return f.Guard.HaltOnLossOfKeys(ctx, nil)
+	control, err = f.Guard.HaltOnLossOfKeys(ctx, nil)
+	return control, time.Since(began), err
 }
 
 // requireAcceptedMapping returns an error if every mapping that uses the set is paused until an operator accepts a

@@ -19,7 +19,7 @@ const maxFirstCost = 3 * time.Second
 //	20 s  20 s       180 s  a second one suggests a large keyspace
 type cooldown struct {
 	began       time.Time     // when the scan ended; zero before the mapping's first scan
-	cost        time.Duration // the scan's duration, minus the time spent waiting for the database
+	cost        time.Duration // the scan's duration, minus mappingScan.waited
 	usualCost   time.Duration // cost, capped at the cost of the previous successful scan
 	successCost time.Duration // the cost of the latest successful scan, at least 1 ms; 0 if none has succeeded
 

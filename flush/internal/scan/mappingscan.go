@@ -13,7 +13,7 @@ type mappingScan struct {
 	route    *route.Route
 	result   Result
 	err      error
-	waited   time.Duration // the part of result.Took spent waiting for the database
+	waited   time.Duration // the part of result.Took spent waiting for the database, or in readControlOrHalt
 	walked   time.Duration // the part of result.Took spent walking the keyspace
 	hasMatch bool          // an entry name has matched the mapping or, in scanChangedSet, a Redis key has
 

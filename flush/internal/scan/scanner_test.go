@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -35,6 +37,61 @@ func TestWorkerScansPeriodically(t *testing.T) {
 	env.WaitForStatus("the worker reports the scan", func(st flush.Status) bool {
 		return len(st.Members) == 1 && len(st.Members[0].Scans) == 1 && st.Members[0].Scans[0].Keys == 3
 	})
+}
+
+// A slowCanaryConn delays the first pipeline that creates canary keys.
+type slowCanaryConn struct {
+	flushtest.NoDeadlineConn
+	once sync.Once
+}
+
+func (c *slowCanaryConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	if strings.HasSuffix(commands[0].Key, ":lk-witness") {
+		c.once.Do(func() { time.Sleep(4 * time.Second) })
+	}
+	return c.NoDeadlineConn.Pipeline(ctx, commands)
+}
+
+// If creating the canary keys counted as the cost of the first scan, the second would follow 27 s later.
+func TestNewClusterDoesNotDelayTheSecondScan(t *testing.T) {
+	testcost.Long(t, "it starts a cluster")
+	t.Parallel()
+	changed := flushtest.Players()
+	changed.Changed = "changed"
+	for name, tt := range map[string]struct {
+		mapping flush.Mapping
+		write   func(env *flushtest.Env, score int)
+		query   string
+	}{
+		"polled key": {
+			mapping: flushtest.Leaderboard(),
+			write:   func(env *flushtest.Env, score int) { env.Do("ZADD", "board", score, 1) },
+			query:   flushtest.SelectPoints,
+		},
+		"changed set": {
+			mapping: changed,
+			write: func(env *flushtest.Env, score int) {
+				env.Do("HSET", "player:7", "points", score)
+				env.Do("SADD", "changed", 7)
+			},
+			query: flushtest.SelectScoreSum,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := flushtest.NewEnv(t, flushtest.StartCluster(t).Client, tt.mapping)
+			tt.write(env, 1)
+			runWorkerOn(env, &slowCanaryConn{NoDeadlineConn: env.Conn}, 100*time.Millisecond)
+			env.WaitForRows(tt.query, "1 1")
+
+			began := time.Now()
+			tt.write(env, 2)
+			env.WaitForRows(tt.query, "1 2")
+
+			lag := time.Since(began)
+			assert.True(t, lag < 20*time.Second, "want a lag below 20 s, got "+lag.String())
+		})
+	}
 }
 
 // A reshardingConn migrates an unrelated key during each walk, as long as isMoving is set.
