@@ -97,6 +97,19 @@ func TestResyncEndsHaltOfRefilledJob(t *testing.T) {
 	}
 }
 
+func TestResyncEndsHaltOfMirrorWithStatedDefaults(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Players()
+	m.Write = flush.Upsert
+	m.Absent = flush.AbsentNull
+	env, _ := flushtest.NewEnvWithOnePlayer(t, m)
+	flushtest.EmptyRedisAndWrite(env)
+
+	result := env.Resync()
+
+	assert.True(t, result.HoldEnded, "the job must resume: "+result.Halted)
+}
+
 func TestResyncKeepsHaltOfMergingMapping(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
@@ -107,7 +120,7 @@ func TestResyncKeepsHaltOfMergingMapping(t *testing.T) {
 	result := env.Resync()
 
 	assert.False(t, result.HoldEnded, "the job must stay halted")
-	assert.Contains(t, result.Halted, "plain mirrors")
+	assert.Contains(t, result.Halted, "mirrors that overwrite whole rows")
 	env.RequireHalted(env.NewSession())
 }
 

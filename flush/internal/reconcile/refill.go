@@ -18,7 +18,7 @@ type Refill struct {
 }
 
 // EndHaltIfRefilled resumes a job that was halted by a loss of data, provided that every row has its Redis key
-// again. All mappings must be plain mirrors, whose rows are copies of their keys.
+// again. All mappings must be mirrors, whose rows are copies of their keys.
 //
 // It uses a loader only to stop the workers, and to detect a second loss during the check.
 func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (Refill, error) {

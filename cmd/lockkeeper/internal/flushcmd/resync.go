@@ -26,7 +26,7 @@ It overwrites edits made in SQL, and can reinsert deleted rows, so run flush ver
 Rows without a Redis key are left unchanged; flush verify lists them. Mappings with take are
 skipped, because the entries they flushed have been removed from Redis.
 
-If a job that has only plain mirrors halted after data loss and you repopulated Redis, resync
+If a job that has only mirrors halted after data loss and you repopulated Redis, resync
 resumes it, provided that every row has a Redis key. Otherwise, it reports how many are missing and
 the job stays halted. The exit code is 0 either way, so check the result with flush drain.
 
