@@ -58,6 +58,8 @@ func TestNewClusterDoesNotDelayTheSecondScan(t *testing.T) {
 	t.Parallel()
 	changed := flushtest.Players()
 	changed.Changed = "changed"
+	counters := counterMappings(1)[0]
+	counters.KeepKeys = true
 	for name, tt := range map[string]struct {
 		mapping flush.Mapping
 		write   func(env *flushtest.Env, score int)
@@ -75,6 +77,14 @@ func TestNewClusterDoesNotDelayTheSecondScan(t *testing.T) {
 				env.Do("SADD", "changed", 7)
 			},
 			query: flushtest.SelectScoreSum,
+		},
+		"mostly idle counters": {
+			mapping: counters,
+			write: func(env *flushtest.Env, _ int) {
+				env.DoMany(50, func(i int) []any { return []any{"SET", fmt.Sprint("a:", i+2), 0} })
+				env.Do("INCR", "a:1")
+			},
+			query: "SELECT id, n FROM a",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -23,6 +23,8 @@ type takeScan struct {
 	idle       int       // number of counters at 0, and streams without a new entry
 
 	ignoredTime time.Duration // the time that the consumer spent reading names that don't match
+	firstSubmit time.Time     // when the first task was submitted
+	firstStep   time.Time     // when the consumer began to work on it
 
 	requested      bool  // an operator waits for the scan
 	requestAtStart int64 // the latest scan request when this scan began
@@ -107,12 +109,16 @@ func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 // excludeIdleItemsFromWait reduces s.waited, the time spent waiting for the consumer, to the database's share of it.
 // Idle and ignored items load only Redis, so they must not shorten the cooldown as database writes do. If the scan
 // waited for 10 s and 90 of 100 items were idle, s.waited becomes 1 s.
+//
+// The wait for the consumer to start isn't reduced, because no item causes it. On a new cluster, it can take seconds.
 func (s *takeScan) excludeIdleItemsFromWait() {
 	s.waited = max(0, s.waited-s.ignoredTime)
-	if s.idle > 0 {
-		total := s.found + s.idle
-		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(total))
+	if s.idle == 0 {
+		return
 	}
+	beforeStart := min(s.firstStep.Sub(s.firstSubmit), s.waited)
+	foundShare := float64(s.found) / float64(s.found+s.idle)
+	s.waited = beforeStart + time.Duration(float64(s.waited-beforeStart)*foundShare)
 }
 
 // flagWrongPattern sets NothingFits if the mapping has Redis keys, but no item in them has ever matched. This scan
@@ -132,6 +138,7 @@ func (s *takeScan) flagWrongPattern(ctx context.Context) error {
 
 // submit passes a task to the consumer, and waits while the scan is too far ahead.
 func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
+	s.firstSubmit = cmp.Or(s.firstSubmit, time.Now())
 	task.IsAwaited = s.requested
 	s.tasks = append(s.tasks, task)
 	s.runner.Consumer.Submit(task)
@@ -190,6 +197,7 @@ func (s *takeScan) isSuperseded() bool {
 }
 
 func (s *takeScan) countTask(task *take.Task) {
+	s.firstStep = cmp.Or(s.firstStep, task.BeganAt)
 	s.found += task.Found
 	s.hasConsumed = s.hasConsumed || task.Found > task.Reported
 	s.untrimmed += task.Untrimmed
