@@ -197,7 +197,7 @@ func (s *takeScan) isSuperseded() bool {
 }
 
 func (s *takeScan) countTask(task *take.Task) {
-	s.firstStep = cmp.Or(s.firstStep, task.BeganAt)
+	s.firstStep = cmp.Or(s.firstStep, task.FirstStepAt)
 	s.found += task.Found
 	s.hasConsumed = s.hasConsumed || task.Found > task.Reported
 	s.untrimmed += task.Untrimmed

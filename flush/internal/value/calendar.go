@@ -12,7 +12,7 @@ import (
 // Calendar is valid: it uses UTC and accepts none of the extra formats. A Calendar is safe for concurrent use.
 type Calendar struct {
 	Zone          *time.Location // for times without a zone or offset; nil means UTC
-	IsStrict      bool           // it accepts none of the extra formats either
+	IsStrict      bool           // disables the extra formats
 	zonesBySuffix sync.Map       // caches the *time.Location for a suffix such as " Europe/Berlin"
 }
 
@@ -56,7 +56,7 @@ func (c *Calendar) readOffset(suffix string, wall wallTime) (int64, bool) {
 	return 0, false
 }
 
-// loadNamedZone loads and caches the zone that a suffix names. A nil Calendar accepts no names.
+// loadNamedZone loads and caches the zone that a suffix names. A nil or strict Calendar accepts no names.
 func (c *Calendar) loadNamedZone(suffix string) (*time.Location, bool) {
 	if !c.HasExtraFormats() {
 		return nil, false

@@ -49,7 +49,7 @@ func (w *writer) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, err
 	}
 	w.parents.RecordReread(b.MovedMarks[w.job.Keys.Waiting])
 
-	// The receipt doesn't refer to the results. Allocating them for each batch would slow a queue on SQLite by 6%.
+	// The receipt doesn't refer to the results, so the next batch can reuse their memory.
 	clear(b.Committed)
 	w.spareResults = b.Committed
 	b.Committed = nil
