@@ -419,6 +419,11 @@ func (r *Replicas) poll(ctx context.Context, key string, plan waitPlan, last Pri
 
 // explainLacking returns the error for a replica that lacks a write of p.
 func explainLacking(p Primary, addr string) error {
+	if addr == hiddenAddr {
+		return fmt.Errorf("%w: a Sentinel is unresponsive, and may have promoted a replica %s; "+
+			"if this persists, make all Sentinels reachable from this host", ErrNotReplicated, addr)
+	}
+
 	if slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Addr == addr }) {
 		return fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, addr)
 	}
