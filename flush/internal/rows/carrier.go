@@ -3,6 +3,8 @@ package rows
 import (
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A carrier is a hash or stream field whose JSON may contain a column's value. For example, the field "data" is a
@@ -93,7 +95,7 @@ func (m *Mapper) seemsToHoldJSON(it *Item, candidate *carrier) bool {
 	if m.expandsArray() || strings.Contains(text, `"`+candidate.firstMember()+`"`) {
 		return true
 	}
-	return isJSON(removeJavaTypes(text))
+	return value.IsWellFormedJSON(removeJavaTypes(text))
 }
 
 // beginsContainer reports whether text starts like a JSON object or array, possibly encoded in a JSON string. It must

@@ -48,7 +48,7 @@ func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
 // holdsNonJSON reports whether a field that is read only as a carrier has a value other than JSON.
 func (m *Mapper) holdsNonJSON(it *Item, candidate *carrier) bool {
 	text, _ := m.fieldOf(it, candidate.field)
-	return text != "" && m.isOnlyCarrier(candidate.field) && !isJSON(text)
+	return text != "" && m.isOnlyCarrier(candidate.field) && !value.IsWellFormedJSON(text)
 }
 
 // refuseNonJSON explains why the column can't be read from a carrier that isn't JSON. hidesValue reports whether

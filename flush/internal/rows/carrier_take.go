@@ -125,7 +125,7 @@ func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 	}
 
 	// A path can't be followed in invalid JSON, so it is enough that the text mentions the member.
-	return !isJSON(text) && strings.Contains(text, quoteJSON(member))
+	return !value.IsWellFormedJSON(text) && strings.Contains(text, quoteJSON(member))
 }
 
 // refuseCarrier explains why a hash can't be consumed when a column's value is inside a serialized field.

@@ -109,8 +109,6 @@ func checkJSON(text string) error {
 	return err
 }
 
-func isJSON(text string) bool { return checkJSON(text) == nil }
-
 // isStorableJSON reports whether a json column accepts a text.
 func isStorableJSON(text string) bool {
 	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{})

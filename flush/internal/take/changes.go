@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // A consumed entry becomes a batch.Change in two steps. addChange appends an empty change to the batch, and
@@ -22,9 +23,14 @@ func (c *Consumer) addStaged(
 		return nil
 	}
 	if cap(b.Changes)-len(b.Changes) < len(items) {
+		// A large reply means a backlog, which is going to fill the batch.
+		room := len(items)
+		if room >= source.MaxItems/2 {
+			room = max(room, b.Size-b.taken.Items)
+		}
 		c.conversions.Wait() // they write to the changes that Grow copies
+		b.Changes = slices.Grow(b.Changes, room)
 	}
-	b.Changes = slices.Grow(b.Changes, len(items))
 	taken := make([]batch.Taken, len(items))
 
 	// Each entry records how writing it moves the slot's checkpoint. For three entries of staged batch B:

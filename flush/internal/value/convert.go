@@ -101,7 +101,7 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	case UUID:
 		return toUUID(s)
 	case JSON:
-		if r.SyntaxOnly && isWellFormedJSON(s) {
+		if r.SyntaxOnly && IsWellFormedJSON(s) {
 			return s, nil
 		}
 		return toJSON(s)

@@ -29,8 +29,8 @@ func toJSON(s string) (any, error) {
 	return s, nil
 }
 
-// isWellFormedJSON checks only the syntax and nesting of a document, whatever its strings contain.
-func isWellFormedJSON(s string) bool { return !tooDeep(s) && json.Valid([]byte(s)) }
+// IsWellFormedJSON checks only the syntax and nesting of a document, whatever its strings contain.
+func IsWellFormedJSON(s string) bool { return !tooDeep(s) && json.Valid([]byte(s)) }
 
 // tooDeep reports whether arrays and objects in s are nested deeper than maxNesting. s need not be valid JSON.
 func tooDeep(s string) bool {
