@@ -19,13 +19,12 @@ func Slot(key string) uint16 {
 		key = tag
 	}
 
+	// The polynomial is x^16 + x^12 + x^5 + 1, so each term takes one shift for a whole byte.
 	var crc uint16
 	for i := range len(key) {
-		crc ^= uint16(key[i]) << 8
-		for range 8 {
-			carry := crc >> 15
-			crc = crc<<1 ^ carry*0x1021
-		}
+		quotient := crc>>8 ^ uint16(key[i])
+		quotient ^= quotient >> 4
+		crc = crc<<8 ^ quotient<<12 ^ quotient<<5 ^ quotient
 	}
 
 	return crc % Slots
