@@ -21,13 +21,6 @@ func (c *carrier) firstMember() string {
 	return name
 }
 
-// addCarriers registers the possible carriers of each column.
-func (m *Mapper) addCarriers() {
-	for _, column := range m.fieldColumns {
-		m.addCarriersOf(&m.columns[column])
-	}
-}
-
 // addCarriersOf splits the column's field at each dot, from right to left. For "a.b.c", it registers the carrier
 // "a.b" with the path "c", and then the carrier "a" with the path "b.c".
 func (m *Mapper) addCarriersOf(c *resolvedColumn) {

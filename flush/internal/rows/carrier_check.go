@@ -3,6 +3,7 @@ package rows
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -75,9 +76,10 @@ func hasName(text, name string) bool {
 
 // CheckCarriersStored returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
 func (m *Mapper) CheckCarriersStored() error {
+	isStored := func(candidate carrier) bool { return !m.isOnlyCarrier(candidate.field) } // in full, by another column
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
-		if len(c.carriers) == 0 || m.storesCarrierOf(c) {
+		if len(c.carriers) == 0 || slices.ContainsFunc(c.carriers, isStored) {
 			continue
 		}
 		outermost, _, _ := strings.Cut(c.Field, ".")
@@ -85,14 +87,4 @@ func (m *Mapper) CheckCarriersStored() error {
 			c.Field, outermost)
 	}
 	return nil
-}
-
-// storesCarrierOf reports whether another column stores one of c's carriers in full.
-func (m *Mapper) storesCarrierOf(c *resolvedColumn) bool {
-	for _, candidate := range c.carriers {
-		if !m.isOnlyCarrier(candidate.field) {
-			return true
-		}
-	}
-	return false
 }

@@ -84,22 +84,12 @@ func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && col
 func (m *Mapper) takesCarrier(it *Item, field int) bool {
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
-		candidate, isCarrier := c.carrierAt(field)
-		if isCarrier && !m.hasOwnField(it, c) && m.needsCarrier(it, column, candidate) {
+		i := slices.IndexFunc(c.carriers, func(candidate carrier) bool { return candidate.field == field })
+		if i >= 0 && !m.hasOwnField(it, c) && m.needsCarrier(it, column, &c.carriers[i]) {
 			return true
 		}
 	}
 	return false
-}
-
-// carrierAt returns the carrier of the column that reads Mapper.Fields[field].
-func (c *resolvedColumn) carrierAt(field int) (*carrier, bool) {
-	for i := range c.carriers {
-		if c.carriers[i].field == field {
-			return &c.carriers[i], true
-		}
-	}
-	return nil, false
 }
 
 // needsCarrier reports whether candidate holds the column's value, or seems to hold it in an unreadable format.

@@ -7,18 +7,12 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // CompareKeys orders two primary keys. b may also be a full row, which starts with its primary key.
-func CompareKeys(a, b []any) int {
-	for i := range a {
-		if c := value.Compare(a[i], b[i]); c != 0 {
-			return c
-		}
-	}
-	return 0
-}
+func CompareKeys(a, b []any) int { return slices.CompareFunc(a, lists.Head(b, len(a)), value.Compare) }
 
 // A Difference is a column whose value in Redis differs from the stored one. Both values are formatted for display.
 type Difference struct{ Column, Redis, Database string }
@@ -119,7 +113,6 @@ func (m *Mapper) pairByElement(want, stored [][]any) (pairs, surplus [][]any) {
 		delete(unpaired, id)
 	}
 
-	surplus = slices.Grow(surplus, len(unpaired))
 	for _, id := range slices.Sorted(maps.Keys(unpaired)) {
 		surplus = append(surplus, unpaired[id])
 	}

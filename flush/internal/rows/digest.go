@@ -26,7 +26,10 @@ func (m *Mapper) Digest(v *Value) string {
 	case Hash:
 		return m.digestHash(v)
 	case Set:
-		return digestSet(v)
+		// Redis returns the members in any order.
+		members := slices.Clone(v.Texts)
+		slices.Sort(members)
+		return digestTexts(&Value{Texts: members})
 	case SortedSet:
 		// Redis versions format scores differently. Return a digest for each format, and let the Lua script choose.
 		return digestSortedSet(v, shortScore) + "|" + digestSortedSet(v, longScore)
@@ -47,13 +50,6 @@ func (m *Mapper) digestHash(v *Value) string {
 		return digestTexts(&withoutCarriers)
 	}
 	return digestTexts(v)
-}
-
-// digestSet sorts the members first, because Redis returns them in any order.
-func digestSet(v *Value) string {
-	members := slices.Clone(v.Texts)
-	slices.Sort(members)
-	return digestTexts(&Value{Texts: members})
 }
 
 // digestSortedSet returns the digest of alternating members and scores, with the scores in the given format.

@@ -145,10 +145,7 @@ func (c *Column) format(v any) string {
 // parseScore parses a sorted set score. isExact reports whether the number survives the round trip through a float64.
 func parseScore(text string) (score float64, isExact bool) {
 	score, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		return 0, false
-	}
-	if math.IsNaN(score) {
+	if err != nil || math.IsNaN(score) {
 		return 0, false
 	}
 

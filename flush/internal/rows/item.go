@@ -106,10 +106,7 @@ func splitLengthPrefixed(s string) ([]string, bool) {
 func cutLengthPrefixed(s string) (text, rest string, ok bool) {
 	digits, after, _ := strings.Cut(s, ":")
 	size, err := strconv.Atoi(digits)
-	if err != nil {
-		return "", "", false
-	}
-	if size < 0 || size > len(after) {
+	if err != nil || size < 0 || size > len(after) {
 		return "", "", false
 	}
 	return after[:size], after[size:], true

@@ -130,7 +130,9 @@ func (m *Mapper) buildFields() {
 	}
 
 	m.carriersStart = len(m.Fields)
-	m.addCarriers()
+	for _, column := range m.fieldColumns {
+		m.addCarriersOf(&m.columns[column])
+	}
 }
 
 // addColumnFields builds the first section of Fields, and links each field with its column.
@@ -191,12 +193,7 @@ func (m *Mapper) hasElementColumn() bool { return m.elementColumn != noColumn }
 
 // allGenerated reports whether the worker generates the values of all the given columns.
 func (m *Mapper) allGenerated(columns []int) bool {
-	for _, i := range columns {
-		if !m.columns[i].IsGenerated {
-			return false
-		}
-	}
-	return true
+	return lists.Every(columns, func(i int) bool { return m.columns[i].IsGenerated })
 }
 
 // readsValue reports whether any column reads the item's value or score.
@@ -211,15 +208,8 @@ func (m *Mapper) readsValue() bool {
 
 // HasOnlyClock reports whether there are non-key columns, and all of them default to the current time.
 func (m *Mapper) HasOnlyClock() bool {
-	if m.WithoutClock == nil {
-		return false
-	}
-	for i := m.keyWidth; i < len(m.columns); i++ {
-		if m.columns[i].Now == nil {
-			return false
-		}
-	}
-	return true
+	isClock := func(c resolvedColumn) bool { return c.Now != nil }
+	return m.WithoutClock != nil && lists.Every(m.columns[m.keyWidth:], isClock)
 }
 
 // Width returns the number of values in a row.

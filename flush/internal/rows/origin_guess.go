@@ -41,7 +41,10 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	}
 
 	// Without a primary key, the columns may be the parameters of custom SQL, where :post_id may be meant for {id}.
-	if keyWidth == 0 && resemblesAnyPart(name, unread) {
+	resemblesName := func(part string) bool {
+		return hasWord(name, part) || hasWord(part, name) || normalizeName(name) == normalizeName(part)
+	}
+	if keyWidth == 0 && slices.ContainsFunc(unread, resemblesName) {
 		return noColumn, refuseGuess(name, unread)
 	}
 	return guess, nil
@@ -75,16 +78,6 @@ func (l *Layout) findValueCandidates(columns []Column, keyWidth int) (withoutDef
 func (l *Layout) partsWithoutColumn(columns []Column) []string {
 	named := lists.Map(columns, func(c Column) string { return cmp.Or(c.Field, c.Name) })
 	return lists.Without(slices.Concat(l.Keys.Parts, l.partNames(fromNamePart)), named)
-}
-
-// resemblesAnyPart reports whether a column and one of the parts have similar names, such as post_id and {id}.
-func resemblesAnyPart(column string, parts []string) bool {
-	for _, part := range parts {
-		if hasWord(column, part) || hasWord(part, column) || normalizeName(column) == normalizeName(part) {
-			return true
-		}
-	}
-	return false
 }
 
 // refuseGuess returns the error for a column that may read the value, or one of the parts.

@@ -136,16 +136,14 @@ func (m *Mapper) HasConstantsOf(row []any) bool {
 // derived, it returns a description of the primary key.
 func (m *Mapper) EntryOf(primaryKey []any) string {
 	itemHasManyRows := m.expandsArray()
-	if itemHasManyRows || m.itemsCanShareRow() {
+	itemsCanShareRow := m.CheckOwnRows() != nil
+	if itemHasManyRows || itemsCanShareRow {
 		return m.DescribeKey(primaryKey)
 	}
 
 	// Use the column that stores the whole name. Without one, composeText assembles the name from its parts.
 	row := make([]any, m.Width())
 	copy(row, primaryKey)
-	nameColumn := m.findColumn(fromName, 0)
-	name := m.composeText(row, nameColumn, fromNamePart)
+	name := m.composeText(row, m.wholeNameColumn(), fromNamePart)
 	return cmp.Or(name, m.DescribeKey(primaryKey))
 }
-
-func (m *Mapper) itemsCanShareRow() bool { return m.CheckOwnRows() != nil }

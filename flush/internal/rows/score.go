@@ -34,10 +34,7 @@ func shortScore(text string) string {
 // longScore is the reverse of shortScore: it turns 0.1 into 0.10000000000000001.
 func longScore(text string) string {
 	score, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		return text
-	}
-	if math.IsInf(score, 0) {
+	if err != nil || math.IsInf(score, 0) {
 		return shortScore(text)
 	}
 	return formatLongScore(score)

@@ -32,10 +32,7 @@ type Entry struct {
 func CompareIDs(a, b string) int {
 	aMillis, aSequence := parseID(a)
 	bMillis, bSequence := parseID(b)
-	if aMillis != bMillis {
-		return cmp.Compare(aMillis, bMillis)
-	}
-	return cmp.Compare(aSequence, bSequence)
+	return cmp.Or(cmp.Compare(aMillis, bMillis), cmp.Compare(aSequence, bSequence))
 }
 
 // IDBefore returns the ID directly before id. The lowest ID, 0-0, is returned unchanged.

@@ -115,17 +115,12 @@ func (m *Mapper) ExplainMismatch(report string) *BadValue {
 		field, text, _ := cutLengthPrefixed(detail)
 		return refuseCarrier(field, text)
 	case "group":
-		return refuseMissingGroup(detail)
+		return rejectf("the stream has consumer groups, but none named %s: "+
+			"correct group in the mapping, or if this stream never had that group, create it at the ID 0; then retry",
+			value.Show(detail))
 	default:
 		return refuseWrappedFieldName(detail)
 	}
-}
-
-// refuseMissingGroup rejects a stream that lacks the mapping's consumer group.
-func refuseMissingGroup(group string) *BadValue {
-	return rejectf("the stream has consumer groups, but none named %s: "+
-		"correct group in the mapping, or if this stream never had that group, create it at the ID 0; then retry",
-		value.Show(group))
 }
 
 // refuseWrappedFieldName rejects a hash that has a mapped field only under a quoted or serialized name.

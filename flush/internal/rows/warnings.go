@@ -42,9 +42,6 @@ type linter struct {
 
 func (l *linter) add(finding flushstate.Finding) { l.findings = append(l.findings, finding) }
 
-// readsWholeHashes reports whether each item is a whole hash, as opposed to one field or another Redis type.
-func (l *linter) readsWholeHashes() bool { return l.Kind() == Hash }
-
 // warnOfWildcard looks for a key pattern such as "user:*", in which the * matches only itself.
 func (l *linter) warnOfWildcard() {
 	if hint := l.Keys.WildcardHint(); hint != "" {
@@ -160,7 +157,7 @@ func (m *Mapper) NullableParameters() (indexes []int) {
 
 // warnOfConsumedField looks for a column whose settings assume that its hash field stays in Redis.
 func (l *linter) warnOfConsumedField(c *resolvedColumn) {
-	isHashField := c.origin == fromField && l.readsWholeHashes()
+	isHashField := c.origin == fromField && l.Kind() == Hash
 	if !isHashField || c.IsGenerated {
 		return
 	}

@@ -24,17 +24,10 @@ func (c *Calendar) hasZone() bool { return c != nil && c.Zone != nil }
 // LoadZone loads an IANA time zone. It rejects the host's local zone, which may differ between workers.
 func LoadZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
-	if err != nil {
-		return nil, errUnknownZone(name)
-	}
-	if zone == time.Local || name == "localtime" {
-		return nil, errUnknownZone(name)
+	if err != nil || zone == time.Local || name == "localtime" {
+		return nil, fmt.Errorf("zone %s is unknown: use an IANA name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
 	}
 	return zone, nil
-}
-
-func errUnknownZone(name string) error {
-	return fmt.Errorf("zone %s is unknown: use an IANA name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
 }
 
 // zoneName matches a suffix such as " Europe/Berlin" or "[Europe/Berlin]". It excludes abbreviations because they are
@@ -95,14 +88,12 @@ func (w wallTime) offsetIn(zone *time.Location) int64 {
 		return before
 	}
 
-	switch {
-	case w.occursWithOffset(zone, before):
-		return before // earlier than the transition, or repeated by it
-	case w.occursWithOffset(zone, after):
+	// A repeated time occurs with both offsets. A skipped one, like 02:30 when the clocks jump from 02:00 to 03:00,
+	// occurs with neither.
+	if w.occursWithOffset(zone, after) && !w.occursWithOffset(zone, before) {
 		return after
-	default:
-		return before // skipped, like 02:30 when the clocks jump from 02:00 to 03:00
 	}
+	return before
 }
 
 // occursWithOffset reports whether the clocks in zone ever show w while offset is in effect.

@@ -45,10 +45,7 @@ type integer struct {
 func parseInteger(s string) (integer, bool) {
 	var buf [40]byte
 	n, err := parseNumber(s, buf[:0])
-	if err != nil {
-		return integer{}, false
-	}
-	if n.decimalPlaces() > 0 {
+	if err != nil || n.decimalPlaces() > 0 {
 		return integer{}, false
 	}
 

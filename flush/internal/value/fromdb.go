@@ -145,10 +145,7 @@ func (t Type) decimalFromFloat(f float64) (any, error) {
 	shortest := strconv.FormatFloat(f, 'e', -1, 64)
 	var buf [40]byte
 	n, err := parseNumber(shortest, buf[:0])
-	if err != nil {
-		return nil, errStoredValue(t, f)
-	}
-	if len(n.digits) > exactFloatDigits {
+	if err != nil || len(n.digits) > exactFloatDigits {
 		return nil, errStoredValue(t, f)
 	}
 	return t.toDecimal(shortest, roundNothing)

@@ -10,19 +10,16 @@ import (
 // RoundedInJSON returns the first number in the JSON document s that would lose digits in a database that stores JSON
 // numbers as 64-bit integers or floats. It returns "" if there is none.
 func RoundedInJSON(s string) string {
-	literal, found := firstInexactNumber(s)
-	if !found {
-		return ""
-	}
+	literal := firstInexactNumber(s)
 	// The database rejects invalid JSON, so nothing in it is rounded.
-	if !json.Valid([]byte(s)) {
+	if literal == "" || !json.Valid([]byte(s)) {
 		return ""
 	}
 	return literal
 }
 
-// firstInexactNumber returns the first number outside of the document's strings that would lose digits.
-func firstInexactNumber(document string) (string, bool) {
+// firstInexactNumber returns the first number outside of the document's strings that would lose digits, or "".
+func firstInexactNumber(document string) string {
 	for i := 0; i < len(document); {
 		switch c := document[i]; {
 		case c == '"':
@@ -30,14 +27,14 @@ func firstInexactNumber(document string) (string, bool) {
 		case c == '-' || isDigit(c):
 			literal := leadingNumber(document[i:])
 			if isInexactNumber(literal) {
-				return literal, true
+				return literal
 			}
 			i += len(literal)
 		default:
 			i++
 		}
 	}
-	return "", false
+	return ""
 }
 
 func leadingNumber(s string) string {

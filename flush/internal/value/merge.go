@@ -53,7 +53,7 @@ var mergeRules = map[Merge]mergeRule{
 		accumulates: true,
 	},
 	Max: {
-		accepts: func(k Kind) bool { return k.IsNumber() || k == Timestamp || k == Date },
+		accepts: func(k Kind) bool { return k.IsNumber() || k.IsTime() },
 		combine: Type.larger,
 		// A comparison with a stored NULL isn't true, so the sent value wins.
 		sql: "CASE WHEN {stored} >= {sent} THEN {stored} ELSE {sent} END",

@@ -105,10 +105,7 @@ func skipPHPCustomBody(s string, depth int) (rest string, ok bool) {
 // skipPHPBytes skips count bytes, and then the terminator end. count is a decimal number.
 func skipPHPBytes(s, count, end string) (rest string, ok bool) {
 	n, err := strconv.Atoi(count)
-	if err != nil {
-		return "", false
-	}
-	if n > len(s) {
+	if err != nil || n > len(s) {
 		return "", false
 	}
 	return strings.CutPrefix(s[n:], end)

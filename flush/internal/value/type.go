@@ -2,6 +2,7 @@ package value
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -67,8 +68,8 @@ const (
 func Parse(text string) (Type, error) {
 	name, rest, hasOpening := strings.Cut(text, "(")
 	params, hasClosing := strings.CutSuffix(rest, ")")
-	kind, isKnown := parseKind(name)
-	if !isKnown || hasOpening != hasClosing {
+	kind := Kind(slices.Index(kindNames, name))
+	if !kind.isValid() || hasOpening != hasClosing {
 		return Type{}, fmt.Errorf("unknown type %s: one of %s", quote(text), Names())
 	}
 
@@ -86,15 +87,6 @@ func Parse(text string) (Type, error) {
 			"read any other format as text, and convert it in sql if the column is a date", quote(text), compactDate)
 	}
 	return Type{}, fmt.Errorf("type %s: %s takes nothing in parentheses", quote(text), name)
-}
-
-func parseKind(name string) (Kind, bool) {
-	for kind := Text; kind <= JSON; kind++ {
-		if kindNames[kind] == name {
-			return kind, true
-		}
-	}
-	return 0, false
 }
 
 // parseDecimalType parses the params "12,2" of the text "decimal(12,2)".
@@ -124,11 +116,8 @@ func errDecimalType(text string) error {
 
 // parseUnixTimeType parses the params "ms" of the text "timestamp(ms)".
 func parseUnixTimeType(text, params string) (Type, error) {
-	name := strings.Trim(params, " ")
-	for unit := Seconds; unit <= Nanos; unit++ {
-		if unitNames[unit] == name {
-			return Type{Kind: Timestamp, Unit: unit}, nil
-		}
+	if unit := Unit(slices.Index(unitNames, strings.Trim(params, " "))); unit >= Seconds {
+		return Type{Kind: Timestamp, Unit: unit}, nil
 	}
 	return Type{}, fmt.Errorf("type %s: timestamp(s), timestamp(ms), timestamp(us) or timestamp(ns), "+
 		"or timestamp alone for RFC 3339", quote(text))
