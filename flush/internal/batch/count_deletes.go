@@ -2,9 +2,9 @@ package batch
 
 import (
 	"context"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -49,7 +49,7 @@ func countSurplusRows(ctx context.Context, j *job.Job, db RowFinder, r *route.Ro
 	if err != nil {
 		return 0, err
 	}
-	redisKeys := sortUnique(append(known, pending...))
+	redisKeys := lists.Distinct(append(known, pending...))
 
 	count := 0
 	err = EachSurplus(ctx, j, db, r, redisKeys, func(deletes []Change) { count += len(deletes) })
@@ -66,16 +66,17 @@ func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string,
 
 	var pending []string
 	err := walkPendingKeys(ctx, j, reader, func(keys []string) {
-		for _, key := range keys {
-			if matched, _ := j.Routes.Match(key); matched == reader {
-				pending = append(pending, key)
-			}
-		}
+		pending = append(pending, selectKeysOf(j, reader, keys)...)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return pending, nil
+	return pending, err
+}
+
+// selectKeysOf returns the Redis keys that the job routes to reader.
+func selectKeysOf(j *job.Job, reader *route.Route, keys []string) []string {
+	return lists.Filter(keys, func(key string) bool {
+		owner, _ := j.Routes.Match(key)
+		return owner == reader
+	})
 }
 
 // walkPendingKeys visits every place where a pending key of the mapping can be. It also finds other mappings' keys.
@@ -119,21 +120,11 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 	// A key that was deleted after the last scan still has its digest. So does one that a config edit has since
 	// excepted or given to another mapping, but its rows stay.
 	err = j.Ledger.EachDigest(ctx, reader.Name, func(scanned, _ []string) error {
-		for _, key := range scanned {
-			if owner, _ := j.Routes.Match(key); owner == reader {
-				keys = append(keys, key)
-			}
-		}
+		keys = append(keys, selectKeysOf(j, reader, scanned)...)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return sortUnique(keys), nil
-}
-
-// sortUnique sorts keys in place, and returns them without duplicates.
-func sortUnique(keys []string) []string {
-	slices.Sort(keys)
-	return slices.Compact(keys)
+	return lists.Distinct(keys), nil
 }

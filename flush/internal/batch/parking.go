@@ -54,8 +54,14 @@ func (c *Change) Parking(bad *rows.BadValue) Parking {
 	if c.determinesSurplusRows() {
 		p.setBlocksDeletes()
 	}
-	if c.isCollectionItem() {
-		p.setItem(c.Item)
+
+	// Show operators which field, member or element is at fault. It was read in a page, or has been removed.
+	isCollectionItem := c.Item != nil && (c.Route.IsPaged || c.IsDelete)
+	if isCollectionItem {
+		p.Kind = ledger.ItemEntry
+		p.Item = c.Item
+		p.Field = preview(c.Item.Name)
+		p.Value = preview(c.Item.Value)
 	}
 	return p
 }
@@ -81,19 +87,6 @@ func (p *Parking) setBlocksDeletes() {
 	p.BlocksDeletes = true
 	p.Reason += "; this prevents the key from deleting rows, so it will be parked again if you drop it: " +
 		"correct the value in Redis"
-}
-
-// isCollectionItem reports whether the change writes an item of a page, or deletes the surplus row of a removed item.
-func (c *Change) isCollectionItem() bool {
-	return c.Item != nil && (c.Route.IsPaged || c.IsDelete)
-}
-
-// setItem shows operators which field, member or element is at fault.
-func (p *Parking) setItem(it *rows.Item) {
-	p.Kind = ledger.ItemEntry
-	p.Item = it
-	p.Field = preview(it.Name)
-	p.Value = preview(it.Value)
 }
 
 // Name returns the name under which the key or entry is parked.

@@ -57,16 +57,11 @@ func (b *Batch) tailOf(change *Change) (*Tail, bool) {
 		return nil, false
 	}
 	if b.tailsByKey == nil {
-		b.tailsByKey = indexByRedisKey(b.Tails)
+		b.tailsByKey = make(map[string]*Tail, len(b.Tails))
+		for i := range b.Tails {
+			b.tailsByKey[b.Tails[i].Mark.Key] = &b.Tails[i]
+		}
 	}
 	tail, ok := b.tailsByKey[change.Mark.Key]
 	return tail, ok
-}
-
-func indexByRedisKey(tails []Tail) map[string]*Tail {
-	index := make(map[string]*Tail, len(tails))
-	for i := range tails {
-		index[tails[i].Mark.Key] = &tails[i]
-	}
-	return index
 }

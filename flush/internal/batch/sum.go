@@ -28,65 +28,43 @@ func CanSumEntries(r *route.Route) bool {
 // SumItems returns an item that has the same effect as writing older and then newer, or false if it can't build one.
 // For example, the increments "2" and "3" of one counter give "5".
 func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
-	merge, ok := mergeRows(r, older, newer)
-	if !ok {
-		return nil, false
-	}
-	sum := merge.buildItem(r, older, newer)
-
-	// The item may not produce the merged row, for example if two columns read the same field but merge it
-	// differently.
-	if !convertsTo(r.Mapper, sum, merge.result) {
-		return nil, false
-	}
-	return sum, true
-}
-
-// A rowMerge holds the rows of two items, and the row that results from writing first older and then newer.
-type rowMerge struct {
-	older, newer, result []any
-}
-
-// mergeRows converts two items to rows and merges them. It returns false if that fails or their primary keys differ.
-func mergeRows(r *route.Route, older, newer *rows.Item) (rowMerge, bool) {
 	olderCells, ok := cellsOf(r.Mapper, older)
 	if !ok {
-		return rowMerge{}, false
+		return nil, false
 	}
 	newerCells, ok := cellsOf(r.Mapper, newer)
 	if !ok {
-		return rowMerge{}, false
+		return nil, false
 	}
 
 	keyWidth := len(r.Table.Key)
 	if !slices.EqualFunc(olderCells[:keyWidth], newerCells[:keyWidth], value.Equal) {
-		return rowMerge{}, false
+		return nil, false
 	}
-
-	result, err := r.Table.Predict(olderCells, newerCells)
+	merged, err := r.Table.Predict(olderCells, newerCells)
 	if err != nil {
-		return rowMerge{}, false
+		return nil, false
 	}
-	return rowMerge{older: olderCells, newer: newerCells, result: result}, true
-}
 
-// buildItem copies the newer item, and replaces its text for each column in which the result differs from it.
-func (m *rowMerge) buildItem(r *route.Route, older, newer *rows.Item) *rows.Item {
+	// Copy the newer item, and replace its text for each column in which the merged row differs from it.
 	sum := *newer
 	sum.Fields = slices.Clone(newer.Fields)
-
-	for column := len(r.Table.Key); column < len(m.result); column++ {
-		want := m.result[column]
-		if IsSameCell(want, m.newer[column]) {
-			continue
-		}
-		if IsSameCell(want, m.older[column]) {
+	for column := keyWidth; column < len(merged); column++ {
+		switch want := merged[column]; {
+		case IsSameCell(want, newerCells[column]):
+		case IsSameCell(want, olderCells[column]):
 			r.Mapper.CopyText(&sum, older, column)
-		} else {
+		default:
 			r.Mapper.SetText(&sum, column, value.PlainText(want))
 		}
 	}
-	return &sum
+
+	// The item may not produce the merged row, for example if two columns read the same field but merge it
+	// differently.
+	if !convertsTo(r.Mapper, &sum, merged) {
+		return nil, false
+	}
+	return &sum, true
 }
 
 // convertsTo reports whether an item yields the wanted cells, ignoring columns that store the current time.
@@ -112,5 +90,5 @@ func cellsOf(mapper *rows.Mapper, it *rows.Item) (cells []any, ok bool) {
 
 // IsSameCell is like value.Equal, but also treats two value.Absent as equal.
 func IsSameCell(a, b any) bool {
-	return value.Equal(a, b) || (isAbsent(a) && isAbsent(b))
+	return value.Equal(a, b) || (a == value.Absent{} && b == value.Absent{})
 }

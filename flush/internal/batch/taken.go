@@ -31,17 +31,17 @@ type Taken struct {
 // TakenSources returns the bookkeeping that must commit together with the consumed entries among changes: the
 // checkpoints to advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
 func TakenSources(changes []Change) (moves []dialect.Move, unparked []int64) {
-	return checkpointMoves(changes), retriedIDs(changes)
-}
-
-// checkpointMoves returns, for each hash slot, the move from before its first staged entry to after its last.
-func checkpointMoves(changes []Change) []dialect.Move {
+	// Each hash slot moves from before its first staged entry to after its last.
 	type span struct{ first, last *Taken }
 	spansBySlot := make(map[int]span)
 	for i := range changes {
-		// The checkpoint already moved past a retried entry when that entry was parked.
 		taken := changes[i].Taken
-		if taken == nil || taken.IsRetry {
+		if taken == nil {
+			continue
+		}
+		if taken.IsRetry {
+			// The checkpoint already moved past this entry when it was parked.
+			unparked = append(unparked, taken.ID)
 			continue
 		}
 
@@ -53,7 +53,6 @@ func checkpointMoves(changes []Change) []dialect.Move {
 		spansBySlot[taken.Slot] = entries
 	}
 
-	var moves []dialect.Move
 	for slot, entries := range spansBySlot {
 		moves = append(moves, dialect.Move{
 			Slot: slot,
@@ -62,16 +61,5 @@ func checkpointMoves(changes []Change) []dialect.Move {
 		})
 	}
 	slices.SortFunc(moves, func(a, b dialect.Move) int { return cmp.Compare(a.Slot, b.Slot) })
-	return moves
-}
-
-// retriedIDs returns the IDs of the entries that were read from lockkeeper_parked.
-func retriedIDs(changes []Change) []int64 {
-	var ids []int64
-	for i := range changes {
-		if taken := changes[i].Taken; taken != nil && taken.IsRetry {
-			ids = append(ids, taken.ID)
-		}
-	}
-	return ids
+	return moves, unparked
 }

@@ -41,7 +41,7 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 		key := page.StartMark.Key
 		page.times.AddWaiting(readAt, b.waitingEntries[key])
 		if page.IsComplete() {
-			markTimes[key] = page.times.endFullRound()
+			markTimes[key] = page.times.EndRound(true /* sawAllEntries */)
 		}
 	}
 
@@ -82,20 +82,11 @@ func (w *WaitTimes) hasWaiting() bool { return len(w.current.pendingSince) > 0 }
 // EndRound finishes the current round, and returns the time since which the oldest waiting entry has been pending, or
 // unknownTime. All earlier changes to the Redis key are flushed.
 func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
-	// An entry that the round didn't reach could be of any age.
-	if !sawAllEntries {
-		w.reset()
-		return unknownTime
-	}
-	return w.endFullRound()
-}
-
-// endFullRound is EndRound for a round that has seen every entry.
-func (w *WaitTimes) endFullRound() int64 {
-	// wholeKey is waiting if a locked table prevented the search for rows to delete. Those could be of any age.
+	// An entry that the round didn't reach could be of any age. So could the rows to delete, if a locked table
+	// prevented the search for them, in which case wholeKey is waiting.
 	_, hasUnknownDeletes := w.current.pendingSince[wholeKey]
-	if hasUnknownDeletes || !w.hasWaiting() {
-		w.reset()
+	if !sawAllEntries || hasUnknownDeletes || !w.hasWaiting() {
+		*w = WaitTimes{}
 		return unknownTime
 	}
 
@@ -104,5 +95,3 @@ func (w *WaitTimes) endFullRound() int64 {
 	w.current = readRound{}
 	return slices.Min(times)
 }
-
-func (w *WaitTimes) reset() { *w = WaitTimes{} }
