@@ -42,7 +42,7 @@ type runningSum struct {
 	isStored bool // the database has the entry with exactly this value
 }
 
-// runningSums are a transaction's sums, keyed by the hash of their sumName.
+// runningSums are a transaction's sums, keyed by sumHash.
 type runningSums map[uint64]runningSum
 
 // readSums reads the parked entries that the unwritten deltas in changes can be added to.
@@ -59,7 +59,7 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Chang
 	sums := make(runningSums, len(entries))
 	for i := range entries {
 		entry := &entries[i]
-		sums[sumNameOf(entry).hash()] = runningSum{entry: entry, isStored: true}
+		sums[sumHash(entry.Key, entry.Name, entry.Waits)] = runningSum{entry: entry, isStored: true}
 	}
 	return sums, nil
 }
@@ -76,7 +76,8 @@ func (w *Writer) findSumIDs(changes []batch.Change) ([]int64, error) {
 			// Write loads the index outside this transaction, and then tries again.
 			return nil, errNoSumIndex
 		}
-		if id, ok := w.sums.find(change); ok {
+		isWaiting := change.Fate().Action == batch.Wait
+		if id, ok := w.sums[sumHash(change.Item.Key, change.Item.Name, isWaiting)]; ok {
 			ids = append(ids, id)
 		}
 	}
@@ -101,7 +102,7 @@ func addToSums(changes []batch.Change, sums runningSums) (outdatedIDs []int64) {
 		}
 
 		delta, _ := change.ParkedEntry()
-		hash := sumNameOf(&delta).hash()
+		hash := sumHash(delta.Key, delta.Name, delta.Waits)
 		entry := &delta
 		if sum, ok := sums[hash]; ok && sum.tryAdd(change, &delta) {
 			entry = sum.entry

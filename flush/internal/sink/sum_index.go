@@ -5,11 +5,10 @@ import (
 	"errors"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A sumIndex finds the parked entry that accumulates a counter's deltas. It maps the hash of a sumName to that entry's ID.
+// A sumIndex finds the parked entry that accumulates a counter's deltas. It maps a sumHash to that entry's ID.
 //
 // It is kept in memory because lockkeeper_parked has no index for this lookup. A stale ID is safe, because the
 // transaction reads the entry before adding to it.
@@ -25,37 +24,22 @@ const maxSums = 500_000
 // no row stays locked during the load.
 var errNoSumIndex = errors.New("the parked entries have to be read first")
 
-// A sumName identifies a sum. A counter can have two: one that waits for an automatic retry, and one that stays parked
-// until an operator acts.
-type sumName struct {
-	redisKey  string
-	entryName string // such as a hash field
-	isWaiting bool
-}
-
-func sumNameOf(entry *dialect.ParkedEntry) sumName {
-	return sumName{redisKey: entry.Key, entryName: entry.Name, isWaiting: entry.Waits}
-}
-
-func (n sumName) hash() uint64 {
-	item := rows.Item{Key: n.redisKey, Name: n.entryName}
+// sumHash identifies a sum by its Redis key and the name of its entry, such as a hash field. A counter can have two sums:
+// one that waits for an automatic retry, and one that stays parked until an operator acts.
+func sumHash(redisKey, entryName string, isWaiting bool) uint64 {
+	item := rows.Item{Key: redisKey, Name: entryName}
 	hash, _ := item.Hashes() // the second hash also covers the value, which doesn't identify a sum
-	if n.isWaiting {
+	if isWaiting {
 		// Inverting the hash keeps the counter's two sums apart.
 		return ^hash
 	}
 	return hash
 }
 
-// find returns the ID of the sum that an unwritten delta would be added to.
-func (index sumIndex) find(change *batch.Change) (id int64, ok bool) {
-	name := sumName{
-		redisKey:  change.Item.Key,
-		entryName: change.Item.Name,
-		isWaiting: change.Fate().Action == batch.Wait,
-	}
-	id, ok = index[name.hash()]
-	return id, ok
+// addStored indexes a row of lockkeeper_parked. Of several entries for one counter, the newest gets the deltas.
+func (index sumIndex) addStored(id int64, redisKey, entryName string, isWaiting bool) {
+	hash := sumHash(redisKey, entryName, isWaiting)
+	index[hash] = max(index[hash], id)
 }
 
 // loadSumIndex builds the index from lockkeeper_parked.
@@ -66,13 +50,6 @@ func (w *Writer) loadSumIndex(ctx context.Context) error {
 	}
 	w.sums = index
 	return nil
-}
-
-// addStored indexes a row of lockkeeper_parked. Of several entries for one counter, the newest gets the deltas.
-func (index sumIndex) addStored(id int64, redisKey, entryName string, isWaiting bool) {
-	name := sumName{redisKey: redisKey, entryName: entryName, isWaiting: isWaiting}
-	hash := name.hash()
-	index[hash] = max(index[hash], id)
 }
 
 // updateSumIndex records what a committed transaction has parked and unparked.
@@ -87,28 +64,14 @@ func (w *Writer) updateSumIndex(changes []batch.Change) {
 			continue
 		}
 		if isRetry(change) {
-			w.sums.removeUnparked(change)
+			// The transaction has unparked the entry, but the index may point to another one by now.
+			hash := sumHash(change.Item.Key, change.Item.Name, change.Taken.WasWaiting)
+			if w.sums[hash] == change.Taken.ID {
+				delete(w.sums, hash)
+			}
 		}
-		if sum := change.Fate().Sum; sum != nil {
-			w.sums.addIfRoom(sum)
+		if sum := change.Fate().Sum; sum != nil && len(w.sums) < maxSums {
+			w.sums[sumHash(sum.Key, sum.Name, sum.Waits)] = sum.ID
 		}
-	}
-}
-
-// removeUnparked removes a retried entry, which its transaction has unparked, if the index points to it.
-func (index sumIndex) removeUnparked(change *batch.Change) {
-	name := sumName{
-		redisKey:  change.Item.Key,
-		entryName: change.Item.Name,
-		isWaiting: change.Taken.WasWaiting,
-	}
-	if hash := name.hash(); index[hash] == change.Taken.ID {
-		delete(index, hash)
-	}
-}
-
-func (index sumIndex) addIfRoom(sum *dialect.ParkedEntry) {
-	if len(index) < maxSums {
-		index[sumNameOf(sum).hash()] = sum.ID
 	}
 }
