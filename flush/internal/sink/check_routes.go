@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -16,7 +17,7 @@ import (
 func (s *SQL) CheckRoutes(engineRoutes route.Routes) error {
 	var errs []error
 	for _, r := range engineRoutes {
-		if problem, found := s.findMismatch(r); found {
+		if problem := s.findMismatch(r); problem != "" {
 			err := fmt.Errorf("flush: mapping of %q: %s: give both the same mappings", r.Mapper.Keys.Text, problem)
 			errs = append(errs, err)
 		}
@@ -24,29 +25,25 @@ func (s *SQL) CheckRoutes(engineRoutes route.Routes) error {
 	return errors.Join(errs...)
 }
 
-// findMismatch describes why none of the sink's routes corresponds to engineRoute, if that is so.
-func (s *SQL) findMismatch(engineRoute *route.Route) (problem string, found bool) {
+// findMismatch describes why none of the sink's routes corresponds to engineRoute, or returns "".
+func (s *SQL) findMismatch(engineRoute *route.Route) string {
 	sinkRoutes := s.Routes.Filter(func(r *route.Route) bool { return r.Table.Name == engineRoute.Table.Name })
 
 	// Only a sink with a take mapping creates lockkeeper_taken and lockkeeper_parked.
 	lacksTakeTables := engineRoute.Take && !s.Routes.Takes()
 	if len(sinkRoutes) == 0 || lacksTakeTables {
-		return fmt.Sprintf("NewSQL was given no mapping into the table %s", engineRoute.Name), true
+		return fmt.Sprintf("NewSQL was given no mapping into the table %s", engineRoute.Name)
 	}
 
-	var differences []string
-	for _, sinkRoute := range sinkRoutes {
-		difference, differs := compareColumns(engineRoute, sinkRoute)
-		if !differs {
-			return "", false
-		}
-		differences = append(differences, difference)
+	differences := lists.Map(sinkRoutes, func(r *route.Route) string { return compareColumns(engineRoute, r) })
+	if slices.Contains(differences, "") {
+		return ""
 	}
-	return fmt.Sprintf("table %s: %s", engineRoute.Name, differences[0]), true
+	return fmt.Sprintf("table %s: %s", engineRoute.Name, differences[0])
 }
 
-// compareColumns describes the first column that differs between two routes.
-func compareColumns(engineRoute, sinkRoute *route.Route) (difference string, differs bool) {
+// compareColumns describes the first column that differs between two routes, or returns "".
+func compareColumns(engineRoute, sinkRoute *route.Route) string {
 	engineColumns := describeColumns(engineRoute)
 	sinkColumns := describeColumns(sinkRoute)
 
@@ -59,17 +56,17 @@ func compareColumns(engineRoute, sinkRoute *route.Route) (difference string, dif
 
 		inEngine := fmt.Sprintf("the column %q is %s in Config.Mappings", name, engineType)
 		if sinkType == "" {
-			return inEngine + ", and NewSQL was given none", true
+			return inEngine + ", and NewSQL was given none"
 		}
-		return fmt.Sprintf("%s, and %s in what NewSQL was given", inEngine, sinkType), true
+		return fmt.Sprintf("%s, and %s in what NewSQL was given", inEngine, sinkType)
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(sinkColumns)) {
 		if _, ok := engineColumns[name]; !ok {
-			return fmt.Sprintf("NewSQL was given a column %q, and Config.Mappings has none", name), true
+			return fmt.Sprintf("NewSQL was given a column %q, and Config.Mappings has none", name)
 		}
 	}
-	return "", false
+	return ""
 }
 
 // describeColumns maps each column's name to a description of its type. It omits the unit in which Redis stores times,

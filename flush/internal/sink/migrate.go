@@ -31,12 +31,7 @@ func (s *SQL) Migration() string {
 
 // CreateTable returns the statement for the table of a mapping, with the columns of all mappings that share it.
 func (s *SQL) CreateTable(r *route.Route) string {
-	var sharing route.Routes
-	for _, other := range s.tableRoutes() {
-		if other.Table.Name == r.Table.Name {
-			sharing = append(sharing, other)
-		}
-	}
+	sharing := s.tableRoutes().Filter(func(other *route.Route) bool { return other.Table.Name == r.Table.Name })
 	if len(sharing) < 2 {
 		return s.Tables.CreateTable(r.Table)
 	}
@@ -77,10 +72,7 @@ func (s *SQL) Migrate(ctx context.Context) error {
 	// worker tries again, and logs the result.
 	_, _ = s.HideFromPublicAPI(ctx)
 
-	if err := s.createMappedTables(ctx); err != nil {
-		return s.explain(ctx, err)
-	}
-	return nil
+	return s.explain(ctx, s.createMappedTables(ctx))
 }
 
 // HideFromPublicAPI calls dialect.DB.HideFromPublicAPI for this job.

@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
@@ -51,10 +52,7 @@ func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) ([]p
 		return s.readAllKeys(ctx, r)
 	}
 
-	owners := make([][]any, len(contents))
-	for i := range contents {
-		owners[i] = contents[i].Owner
-	}
+	owners := lists.Map(contents, func(c batch.Contents) []any { return c.Owner })
 	return s.readKeys(ctx, r, owners)
 }
 

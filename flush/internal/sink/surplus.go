@@ -86,53 +86,47 @@ func hasTrailingSpace(key primaryKey) bool {
 	})
 }
 
-// A surplusSearch tracks which stored rows have no entry in Redis.
-type surplusSearch struct {
-	// isSurplus has the rows.KeyID of every primary key seen so far, whether in the table or in Redis.
-	isSurplus map[string]bool
-}
+// A surplusSearch says which stored rows have no entry in Redis. It has the rows.KeyID of every primary key seen so far,
+// whether in the table or in Redis.
+type surplusSearch map[string]bool
 
 func newSurplusSearch(stored []primaryKey) surplusSearch {
-	isSurplus := make(map[string]bool, len(stored))
+	isSurplus := make(surplusSearch, len(stored))
 	for _, key := range stored {
 		isSurplus[rows.KeyID(key)] = true
 	}
-	return surplusSearch{isSurplus: isSurplus}
+	return isSurplus
 }
 
 // ruleOutReturned rules out the suspects whose entries are in Redis after all.
-func (s surplusSearch) ruleOutReturned(contents []batch.Contents) {
+func (isSurplus surplusSearch) ruleOutReturned(contents []batch.Contents) {
 	for _, content := range contents {
 		for _, key := range content.PrimaryKeys {
-			delete(s.isSurplus, rows.KeyID(key))
+			delete(isSurplus, rows.KeyID(key))
 		}
 	}
 }
 
 // ruleOutExactMatches rules out the rows that have an entry with an identical primary key. It returns the distinct
 // primary keys of the other entries.
-func (s surplusSearch) ruleOutExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
+func (isSurplus surplusSearch) ruleOutExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
 	for _, content := range contents {
 		for _, key := range content.PrimaryKeys {
 			id := rows.KeyID(key)
-			if _, seen := s.isSurplus[id]; !seen {
+			if _, seen := isSurplus[id]; !seen {
 				unmatched = append(unmatched, key)
 			}
-			s.isSurplus[id] = false
+			isSurplus[id] = false
 		}
 	}
 	return unmatched
 }
 
 // filterSurplus returns the stored rows that still count as surplus. It overwrites its argument.
-func (s surplusSearch) filterSurplus(stored []primaryKey) []primaryKey {
-	surplus := stored[:0]
-	for _, key := range stored {
-		if s.isSurplus[rows.KeyID(key)] && couldComeFromRedis(key) {
-			surplus = append(surplus, key)
-		}
-	}
-	return surplus
+func (isSurplus surplusSearch) filterSurplus(stored []primaryKey) []primaryKey {
+	return slices.DeleteFunc(stored, func(key primaryKey) bool {
+		return !isSurplus[rows.KeyID(key)] || !couldComeFromRedis(key)
+	})
 }
 
 // couldComeFromRedis reports whether an entry could have written a primary key. Other rows are never deleted.
@@ -145,15 +139,15 @@ func couldComeFromRedis(key primaryKey) bool {
 	return true
 }
 
-func (s surplusSearch) ruleOut(keys []primaryKey) {
+func (isSurplus surplusSearch) ruleOut(keys []primaryKey) {
 	for _, key := range keys {
-		s.isSurplus[rows.KeyID(key)] = false
+		isSurplus[rows.KeyID(key)] = false
 	}
 }
 
 // groupByOwner ends the search. For each element of contents, it returns the candidates that belong to it and are still
 // surplus.
-func (s surplusSearch) groupByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
+func (isSurplus surplusSearch) groupByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
 	indexByOwner := make(map[string]int)
 	for i, content := range contents {
 		indexByOwner[rows.KeyID(content.Owner)] = i
@@ -165,13 +159,13 @@ func (s surplusSearch) groupByOwner(candidates []primaryKey, contents []batch.Co
 		id := rows.KeyID(key)
 		owner := key[:ownerWidth]
 		i, isOwned := indexByOwner[rows.KeyID(owner)]
-		if !isOwned || !s.isSurplus[id] {
+		if !isOwned || !isSurplus[id] {
 			continue
 		}
 		surplus[i] = append(surplus[i], key)
 
 		// A table without a unique index can have the same primary key twice, but it must be listed only once.
-		s.isSurplus[id] = false
+		isSurplus[id] = false
 	}
 	return surplus
 }
