@@ -99,7 +99,7 @@ func (l *WaitList) HasLinkedRows(now time.Time) bool {
 	if !l.hasDeferredConstraint {
 		return false
 	}
-	return l.anyFailed(now, func(row *waitingRow) bool { return row.dependent })
+	return l.oldestFailed(now, func(row *waitingRow) bool { return row.dependent }) != nil
 }
 
 // MayInsertLater reports whether a mapping has a change that waits for a locked row and may insert a row.
@@ -107,7 +107,7 @@ func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 	if l.IsTableLocked(r, now) {
 		return true
 	}
-	return l.anyFailed(now, func(row *waitingRow) bool { return row.route == r })
+	return l.oldestFailed(now, func(row *waitingRow) bool { return row.route == r }) != nil
 }
 
 // An insertCache holds the result of oldestInsertInto, which may be nil, for the table of each mapping.
@@ -138,11 +138,6 @@ func onlyUpdates(r *route.Route) bool { return r.Table.Write == dialect.Update }
 // mayWriteTo reports whether a mapping may write to a table. User code can write to any table.
 func mayWriteTo(r *route.Route, table string) bool {
 	return r.IsCustom() || strings.EqualFold(r.Table.Name, table)
-}
-
-// anyFailed reports whether oldestFailed finds a row.
-func (l *WaitList) anyFailed(now time.Time, matches func(*waitingRow) bool) bool {
-	return l.oldestFailed(now, matches) != nil
 }
 
 // oldestFailed is like oldest, for the rows whose write failed and which may therefore not exist yet.

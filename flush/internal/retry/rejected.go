@@ -27,9 +27,11 @@ func (l *WaitList) countRejection(change *batch.Change, now time.Time) {
 	rejected.attempts++
 	rejected.triedAt = now
 
-	// Under no_row: drop, the worker checks for late parents instead of backing off.
-	if !change.Route.DropsMissingParents {
-		l.backOff(rejected, now)
+	// Under no_row: drop, the worker checks for late parents instead of backing off. And a dirty key waits at least
+	// MinDelay before it is read again (RequeueDelay), so only a longer delay has to be recorded.
+	delay := rejected.attempts.backoff(len(l.rejected))
+	if !change.Route.DropsMissingParents && delay > MinDelay {
+		rejected.dueAt = now.Add(delay)
 	}
 }
 
@@ -38,15 +40,6 @@ func (l *WaitList) findOrAddRejected(name string) *rejectedChange {
 		l.rejected[name] = &rejectedChange{}
 	}
 	return l.rejected[name]
-}
-
-// backOff delays the next attempt. A dirty key waits at least MinDelay before it is read again (RequeueDelay), so only
-// a longer delay has to be recorded.
-func (l *WaitList) backOff(rejected *rejectedChange, now time.Time) {
-	delay := rejected.attempts.backoff(len(l.rejected))
-	if delay > MinDelay {
-		rejected.dueAt = now.Add(delay)
-	}
 }
 
 // ChooseRetries returns the names of the rejected changes that a batch retries, and makes those over the quota wait.

@@ -194,9 +194,7 @@ func (l *WaitList) ForgetAbandoned(now time.Time) {
 		}
 	}
 	maps.DeleteFunc(l.children, func(_ string, child *waitingChild) bool { return child.seenAt.Before(cutoff) })
-	for name, rejected := range l.rejected {
-		if rejected.triedAt.Before(cutoff) && rejected.dueAt.Before(cutoff) {
-			delete(l.rejected, name)
-		}
-	}
+	maps.DeleteFunc(l.rejected, func(_ string, rejected *rejectedChange) bool {
+		return rejected.triedAt.Before(cutoff) && rejected.dueAt.Before(cutoff)
+	})
 }
