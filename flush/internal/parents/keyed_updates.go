@@ -37,7 +37,7 @@ func (s *Searches) setRowKeys(ctx context.Context, search *parentSearch, changes
 
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	search.rowKey = s.db.RowKeyOf(ctx, search.child)
+	search.rowKey = s.DB.RowKeyOf(ctx, search.child)
 	for i := range changes {
 		changes[i].RowKey = search.rowKey
 	}
@@ -70,8 +70,8 @@ func (c *catchUp) readStoredInserts(ctx context.Context) (storedInserts, error) 
 	defer cancel()
 
 	// An entry keeps the name under which it was stored, so those of a renamed mapping have none of the job's names.
-	others := s.job.Routes.Filter(func(r *route.Route) bool { return !slices.Contains(inserters, r) })
-	ids, err := s.db.Tables.ListParkedIDs(ctx, s.db.DB, s.job.Name, others.Names(), maxStoredInserts)
+	others := s.Job.Routes.Filter(func(r *route.Route) bool { return !slices.Contains(inserters, r) })
+	ids, err := s.DB.Tables.ListParkedIDs(ctx, s.DB.DB, s.Job.Name, others.Names(), maxStoredInserts)
 	if err != nil {
 		return storedInserts{}, err
 	}
@@ -79,17 +79,17 @@ func (c *catchUp) readStoredInserts(ctx context.Context) (storedInserts, error) 
 	stored.isIncomplete = len(ids) == maxStoredInserts || len(c.stalled) > 0
 
 	for len(ids) > 0 {
-		records, done, err := s.db.ReadParked(ctx, s.job.Name, ids)
+		records, done, err := s.DB.ReadParked(ctx, s.Job.Name, ids)
 		if err != nil {
 			return storedInserts{}, err
 		}
 		ids = ids[done:]
 		for _, record := range records {
-			r, _ := s.job.Routes.Match(record.Key)
+			r, _ := s.Job.Routes.Match(record.Key)
 			if r != nil && len(r.Family) > 1 {
 				r, _ = r.TakerOf(record.Name)
 			}
-			isRetried := s.consumer.Retries().Get(record.ID).Reason != retry.None
+			isRetried := s.Consumer.Retries().Get(record.ID).Reason != retry.None
 			mayWaitForChild := isRetried && slices.Contains(c.cycle, r) && r.KeyedUpdate != nil
 			if slices.Contains(inserters, r) && !mayWaitForChild {
 				stored.addEntry(r, c.search.child, batch.ItemOf(&record), isRetried)
@@ -97,7 +97,7 @@ func (c *catchUp) readStoredInserts(ctx context.Context) (storedInserts, error) 
 		}
 	}
 
-	err = s.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
+	err = s.Job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		for _, parked := range page {
 			if parked.Kind != ledger.TakenEntry && slices.Contains(inserters.Names(), parked.Table) {
 				stored.parked.addWords(parked.Key, parked.Field) // it couldn't be consumed, and is still in Redis
