@@ -33,10 +33,9 @@ func (all groupsByForm) add(g Group) {
 
 // A candidate is a word in a group's form that may be an ID, such as ann in user:ann:score.
 type candidate struct {
-	group    Group
-	before   string  // the segments before the word: "user:"
-	after    string  // the segments after it: "score"
-	siblings []Group // group and those that differ only in the word, such as user:bob:score, largest first
+	widerForm // the segments around the word: "user:" and "score"
+	group     Group
+	siblings  []Group // group and those that differ only in the word, such as user:bob:score, largest first
 }
 
 // segment returns the segment that holds the word: "ann:".
@@ -74,10 +73,9 @@ func mergeAtSegment(groups []Group, segmentIndex int, isID func(candidate) bool)
 	for wider, siblings := range siblingsByForm {
 		for _, g := range siblings {
 			word := candidate{
-				group:    g,
-				before:   wider.before,
-				after:    wider.after,
-				siblings: siblings,
+				widerForm: wider,
+				group:     g,
+				siblings:  siblings,
 			}
 			if isID(word) {
 				g.Form = wider.before + wider.wildcard + wider.after

@@ -78,10 +78,5 @@ func (l library) isMessage(text string) bool {
 	if len(l.members) == 0 || !strings.HasPrefix(text, "{") {
 		return false
 	}
-	for _, name := range l.members {
-		if !strings.Contains(text, `"`+name+`":`) {
-			return false
-		}
-	}
-	return true
+	return lists.Every(l.members, func(name string) bool { return strings.Contains(text, `"`+name+`":`) })
 }

@@ -75,7 +75,8 @@ func readGroups(ctx context.Context, redis *reader, groups []Group) ([]Group, er
 		if err != nil {
 			// An error reply may concern only these keys, for example if the ACL denies them. After other
 			// errors, the survey is still useful if some groups could be read.
-			if isErrorReply(err) || len(sampled) > 0 {
+			_, isErrorReply := errors.AsType[*lockkeeper.ReplyError](err)
+			if isErrorReply || len(sampled) > 0 {
 				continue
 			}
 			return nil, err
@@ -86,11 +87,6 @@ func readGroups(ctx context.Context, redis *reader, groups []Group) ([]Group, er
 		}
 	}
 	return sampled, nil
-}
-
-func isErrorReply(err error) bool {
-	var reply *lockkeeper.ReplyError
-	return errors.As(err, &reply)
 }
 
 // canBePattern reports whether a form can be written as a pattern of keys.
