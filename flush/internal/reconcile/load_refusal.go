@@ -89,34 +89,20 @@ func (t *tableLoader) warnIfPathsUnrecorded(ctx context.Context) error {
 // findNameRefusal refuses a mapping if an entry in Redis has another name than the load would give it, such as
 // 07 for 7. The application wouldn't find the loaded values, and its writes would then overwrite the rows.
 func (t *tableLoader) findNameRefusal(ctx context.Context) (refusal string, err error) {
-	visit := func(v *preview) error {
-		if description, found := t.findRenamedEntry(v); found {
-			refusal = description
+	err = t.walkPreviews(ctx, route.Routes{t.route.Reader()}, func(v *preview) error {
+		for _, change := range v.changesOf(t.route) {
+			restored := t.route.Mapper.Encode(change.Cells)
+			if restored.Key == change.Mark.Key && restored.Name == change.ItemName() {
+				continue
+			}
+
+			currentName := ledger.ParkedName(change.Mark.Key, change.ItemName())
+			restoredName := ledger.ParkedName(restored.Key, restored.Name)
+			refusal = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
+				currentName, restoredName)
 			return errStopWalk
 		}
 		return t.renewLeaseUnlessDryRun(ctx)
-	}
-
-	reader := t.route.Reader()
-	err = t.Job.WalkKeys(ctx, route.Routes{reader}, func(_ int, keys []string, _ float64) error {
-		return t.eachPreview(ctx, reader, keys, visit)
 	})
 	return refusal, ignoreStop(err)
-}
-
-// findRenamedEntry describes the first entry of a preview that a load would restore under another name.
-func (t *tableLoader) findRenamedEntry(v *preview) (description string, found bool) {
-	for _, change := range v.changesOf(t.route) {
-		restored := t.route.Mapper.Encode(change.Cells)
-		if restored.Key == change.Mark.Key && restored.Name == change.ItemName() {
-			continue
-		}
-
-		currentName := ledger.ParkedName(change.Mark.Key, change.ItemName())
-		restoredName := ledger.ParkedName(restored.Key, restored.Name)
-		description = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
-			currentName, restoredName)
-		return description, true
-	}
-	return "", false
 }

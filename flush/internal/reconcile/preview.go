@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -25,8 +24,7 @@ func (v *preview) changesOf(r *route.Route) []batch.Change {
 	if len(r.Family) == 1 {
 		return v.Changes
 	}
-	isOfOtherMapping := func(change batch.Change) bool { return change.Route != r }
-	return slices.DeleteFunc(slices.Clone(v.Changes), isOfOtherMapping)
+	return lists.Filter(v.Changes, func(change batch.Change) bool { return change.Route == r })
 }
 
 func (v *preview) entryCount() int { return len(v.Changes) + len(v.Parks) + len(v.ignored) }
@@ -45,33 +43,50 @@ func (v *preview) truncate(room int) {
 // A previewFunc receives one preview at a time. An error ends the reading, and is returned to the caller.
 type previewFunc func(*preview) error
 
+// walkPreviews calls eachPreview for all Redis keys of the given readers.
+func (rc *Reconciler) walkPreviews(ctx context.Context, readers route.Routes, visit previewFunc) error {
+	return rc.Job.WalkKeys(ctx, readers, func(readerIndex int, keys []string, _ float64) error {
+		return rc.eachPreview(ctx, readers[readerIndex], keys, visit)
+	})
+}
+
 // eachPreview reads the named Redis keys without changing them, and calls visit with one preview at a time. The
 // previews include the changes of all mappings that share these keys with r.
 func (rc *Reconciler) eachPreview(
 	ctx context.Context, r *route.Route, names []string, visit previewFunc,
 ) error {
-	keys, rejected := parseKeyNames(r, names)
+	keys, rejected := parseKeyNames(r, lists.Distinct(names))
 	if err := visit(rejected); err != nil {
 		return err
 	}
 
 	switch {
 	case r.Take && r.Mapper.Type == rows.Stream:
-		return rc.previewTakeStreams(ctx, r, keys, visit)
+		return eachKey(keys, func(key string) error { return rc.previewTakeStream(ctx, r, key, visit) })
 	case !r.IsPaged:
 		return rc.previewValues(ctx, r, keys, visit)
 	case r.Take && r.TakesFromRight:
-		return rc.previewListsFromRight(ctx, r, keys, visit)
+		return eachKey(keys, func(key string) error { return rc.previewListFromRight(ctx, r, key, visit) })
 	default:
 		return rc.previewPages(ctx, r, batch.KeyNames(keys), visit)
 	}
+}
+
+// eachKey calls read with the name of each Redis key, until it fails.
+func eachKey(keys []batch.DirtyKey, read func(key string) error) error {
+	for _, key := range keys {
+		if err := read(key.Key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // parseKeyNames converts the placeholders in the names of Redis keys to column values. It returns the valid keys,
 // and a preview of the others, such as "views:abc" for an integer column.
 func parseKeyNames(r *route.Route, names []string) (valid []batch.DirtyKey, rejected *preview) {
 	rejected = &preview{}
-	for _, name := range lists.Distinct(names) {
+	for _, name := range names {
 		// A take mapping leaves an invalid key alone, whereas ParseKey would park it.
 		if r.Take {
 			if bad := r.Mapper.CheckKey(name); bad != nil {

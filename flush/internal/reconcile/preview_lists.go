@@ -5,26 +5,14 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// previewListsFromRight previews lists whose oldest element is on the right, in the order of consumption.
-func (rc *Reconciler) previewListsFromRight(
-	ctx context.Context, r *route.Route, keys []batch.DirtyKey, visit previewFunc,
-) error {
-	for _, key := range keys {
-		if err := rc.previewListFromRight(ctx, r, key.Key, visit); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// previewListFromRight moves through a list from its last page to its first, and reverses each page.
+// previewListFromRight previews a list whose oldest element is on the right, in the order of consumption. It moves from
+// the last page to the first, and reverses each page.
 func (rc *Reconciler) previewListFromRight(
 	ctx context.Context, r *route.Route, key string, visit previewFunc,
 ) error {

@@ -8,18 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// previewTakeStreams previews the stream entries that a take mapping hasn't consumed yet.
-func (rc *Reconciler) previewTakeStreams(
-	ctx context.Context, r *route.Route, keys []batch.DirtyKey, visit previewFunc,
-) error {
-	for _, key := range keys {
-		if err := rc.previewTakeStream(ctx, r, key.Key, visit); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
+// previewTakeStream previews the stream entries that a take mapping hasn't consumed yet.
 func (rc *Reconciler) previewTakeStream(
 	ctx context.Context, r *route.Route, key string, visit previewFunc,
 ) error {

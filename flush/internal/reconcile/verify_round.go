@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
@@ -37,12 +36,12 @@ func (v *verifier) verifyRound(ctx context.Context, names []string) (keyMismatch
 			toCompare = append(toCompare, names[i])
 		}
 	}
-	keys, invalid := v.parseKeys(toCompare)
+	keys, invalid := parseKeyNames(v.route, toCompare)
 
 	round := keyRound{
 		verifier:   v,
 		mismatches: make(keyMismatches),
-		unreadable: invalid,
+		unreadable: invalid.Parks,
 	}
 	if v.isStream() {
 		err = round.compareStreams(ctx, keys)
@@ -57,19 +56,6 @@ func (v *verifier) verifyRound(ctx context.Context, names []string) (keyMismatch
 		return nil, err
 	}
 	return round.mismatches, nil
-}
-
-// parseKeys extracts column values from the names of Redis keys, such as 7 from player:7.
-func (v *verifier) parseKeys(names []string) (valid []batch.DirtyKey, invalid []batch.Parking) {
-	// The worker's parser takes each name as a dirty mark, and collects the invalid ones in a batch's Parks.
-	var scratch batch.Batch
-	for _, name := range names {
-		placeholders, _ := v.route.Match(name)
-		if key, ok := scratch.ParseKey(v.route, ledger.Mark{Key: name}, placeholders); ok {
-			valid = append(valid, key)
-		}
-	}
-	return valid, scratch.Parks
 }
 
 // compareValues compares Redis keys of any type except streams. It adds those that differ from their rows to
