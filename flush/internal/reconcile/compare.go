@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -47,21 +48,45 @@ func compareRows(change *batch.Change, stored [][]any, expect expectation) []Dif
 	counterparts, surplus := r.Mapper.PairRows(redisRows, stored)
 	replaced := findReplaced(r, redisRows)
 
-	var found differenceList
+	var found []rows.Difference
 	for i, redisRow := range redisRows {
-		if replaced[i] {
-			continue
-		}
-		if storedRow := counterparts[i]; storedRow != nil {
-			found.addDifferingColumns(change, redisRow, storedRow, expect)
-		} else {
-			found.addMissingRow(change, redisRow)
+		switch {
+		case replaced[i]:
+		case counterparts[i] != nil:
+			found = append(found, compareColumns(r, redisRow, counterparts[i], expect)...)
+		case !r.DropsWithoutRow: // otherwise, the mapping is meant to discard values without a row
+			found = append(found, rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
 		}
 	}
 	for _, storedRow := range surplus {
-		found.addSurplusRow(change, storedRow)
+		// For a set, the Redis side reads "no member".
+		found = append(found, rows.Difference{Redis: "no " + r.Mapper.ElementField, Database: r.Mapper.DescribeRow(storedRow)})
 	}
-	return found
+
+	entry := change.ItemName()
+	if r.Mapper.Type == rows.Stream {
+		entry = change.Entry
+	}
+	return lists.Map(found, func(d rows.Difference) Difference {
+		return Difference{
+			Key:      change.Mark.Key,
+			Entry:    entry,
+			Table:    r.Name,
+			Column:   d.Column,
+			Redis:    d.Redis,
+			Database: d.Database,
+		}
+	})
+}
+
+// compareColumns returns each column in which a stored row doesn't have the expected value.
+func compareColumns(r *route.Route, redisRow, stored []any, expect expectation) []rows.Difference {
+	expected, err := expect(r.Table, stored, redisRow)
+	if err != nil {
+		// The expected values can't be computed, so report the whole row as different, with the error as the reason.
+		return []rows.Difference{{Redis: "a row", Database: err.Error()}}
+	}
+	return r.Mapper.CompareRow(expected, stored)
 }
 
 // findReplaced returns the indexes of the rows that are overwritten by a later row with the same primary key. This can
@@ -81,53 +106,6 @@ func findReplaced(r *route.Route, redisRows [][]any) map[int]bool {
 		lastIndex[id] = i
 	}
 	return replaced
-}
-
-// A differenceList collects the results of compareRows.
-type differenceList []Difference
-
-// addDifferingColumns adds each column in which a stored row doesn't have the expected value.
-func (l *differenceList) addDifferingColumns(change *batch.Change, redisRow, stored []any, expect expectation) {
-	r := change.Route
-	expected, err := expect(r.Table, stored, redisRow)
-	if err != nil {
-		// The expected values can't be computed, so report the whole row as different, with the error as the reason.
-		l.add(change, rows.Difference{Redis: "a row", Database: err.Error()})
-		return
-	}
-	for _, d := range r.Mapper.CompareRow(expected, stored) {
-		l.add(change, d)
-	}
-}
-
-// addMissingRow adds a row that the table lacks, unless the mapping is meant to discard values without a row.
-func (l *differenceList) addMissingRow(change *batch.Change, redisRow []any) {
-	r := change.Route
-	if r.DropsWithoutRow {
-		return
-	}
-	l.add(change, rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
-}
-
-// addSurplusRow adds a stored row whose entry Redis lacks. For a set, the Redis side reads "no member".
-func (l *differenceList) addSurplusRow(change *batch.Change, stored []any) {
-	mapper := change.Route.Mapper
-	l.add(change, rows.Difference{Redis: "no " + mapper.ElementField, Database: mapper.DescribeRow(stored)})
-}
-
-func (l *differenceList) add(change *batch.Change, d rows.Difference) {
-	entry := change.ItemName()
-	if change.Route.Mapper.Type == rows.Stream {
-		entry = change.Entry
-	}
-	*l = append(*l, Difference{
-		Key:      change.Mark.Key,
-		Entry:    entry,
-		Table:    change.Route.Name,
-		Column:   d.Column,
-		Redis:    d.Redis,
-		Database: d.Database,
-	})
 }
 
 // describeParking describes a key or entry whose value can't become a row.

@@ -128,12 +128,8 @@ func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, 
 	if err != nil {
 		return nil, err
 	}
-	for key := range wrong {
-		changedMeanwhile := digestsAfter[key] != digestsBefore[key]
-		if changedMeanwhile {
-			delete(wrong, key)
-		}
-	}
+	changedMeanwhile := func(key string, _ *finding) bool { return digestsAfter[key] != digestsBefore[key] }
+	maps.DeleteFunc(wrong, changedMeanwhile)
 	return wrong, nil
 }
 

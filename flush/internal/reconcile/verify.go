@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -60,7 +61,7 @@ type verifier struct {
 
 	expect   expectation // what compareRows accepts as a match
 	findings findings    // covers only the keys that are currently being compared
-	activity activity    // cached by isBeingWritten
+	isLive   *bool       // the result of watchKeys; nil until isBeingWritten needs it
 
 	deletableKeys []string  // missing Redis keys whose rows a repair may delete
 	sample        keySample // the Redis keys to compare, if VerifyOptions.Sample is set
@@ -131,10 +132,7 @@ func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts
 
 // walkForVerifiers walks the keyspace once, and passes each verifier the Redis keys of its mapping.
 func (rc *Reconciler) walkForVerifiers(ctx context.Context, verifiers []*verifier) error {
-	var routes route.Routes
-	for _, v := range verifiers {
-		routes = append(routes, v.route)
-	}
+	routes := route.Routes(lists.Map(verifiers, func(v *verifier) *route.Route { return v.route }))
 
 	// Mappings that share their Redis keys have one reader, so a key may go to several verifiers.
 	readers := routes.Readers()

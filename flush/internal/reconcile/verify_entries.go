@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -105,42 +104,45 @@ func (v *verifier) unreadableEntries(page *preview) (unreadable []entryMismatch)
 func (v *verifier) recheckMismatches(
 	ctx context.Context, differing, unreadable []entryMismatch, cursors map[string]string,
 ) error {
-	if len(differing) == 0 && len(unreadable) == 0 {
+	all := slices.Concat(differing, unreadable)
+	if len(all) == 0 {
 		return nil
 	}
-	states, err := v.readEntryStates(ctx, append(differing, unreadable...))
+	keys := lists.Distinct(lists.Map(all, func(m entryMismatch) string { return m.key }))
+	isDirty, err := v.findDirty(ctx, keys)
+	if err != nil {
+		return err
+	}
+	isParked, err := v.findParked(ctx, lists.Map(all, func(m entryMismatch) string { return m.parkedName }))
 	if err != nil {
 		return err
 	}
 
 	// The worker may have written the rows and cleared the marks since the first comparison.
-	var changes []batch.Change
-	for _, m := range differing {
-		changes = append(changes, *m.change)
-	}
+	changes := lists.Map(differing, func(m entryMismatch) batch.Change { return *m.change })
 	stillDiffering, err := v.tallyEntries(ctx, changes)
 	if err != nil {
 		return err
 	}
 
 	// The application may have changed the entries, too.
-	current, err := v.rereadPages(ctx, states.sortedKeys, cursors)
+	current, err := v.rereadPages(ctx, keys, cursors)
 	if err != nil {
 		return err
 	}
 
 	for _, m := range append(stillDiffering, unreadable...) {
-		v.recordMismatch(&m, &states, current)
+		v.recordMismatch(&m, isParked, isDirty, current)
 	}
 	return nil
 }
 
 // recordMismatch counts a rechecked mismatch as parked or pending, or else adds it to the findings.
-func (v *verifier) recordMismatch(m *entryMismatch, states *entryStates, current itemHashes) {
+func (v *verifier) recordMismatch(m *entryMismatch, isParked, isDirty map[string]bool, current itemHashes) {
 	switch {
-	case states.parked[m.parkedName]:
+	case isParked[m.parkedName]:
 		v.result.Parked++
-	case states.isDirty(m.key):
+	case isDirty[m.key]:
 		v.result.Pending++
 	case m.isUnreadable():
 		f := v.addFinding(m.key, m.differences...)
@@ -151,38 +153,6 @@ func (v *verifier) recordMismatch(m *entryMismatch, states *entryStates, current
 		f := v.addFinding(m.key, m.differences...)
 		f.differ++
 	}
-}
-
-// entryStates says which of some entries are parked, and which of their Redis keys are dirty.
-type entryStates struct {
-	parked     map[string]bool // by entryMismatch.parkedName
-	sortedKeys []string
-	keyStates  []ledger.KeyState // in the order of sortedKeys
-}
-
-func (s *entryStates) isDirty(redisKey string) bool {
-	i, _ := slices.BinarySearch(s.sortedKeys, redisKey)
-	return s.keyStates[i].Marked
-}
-
-func (v *verifier) readEntryStates(ctx context.Context, mismatches []entryMismatch) (entryStates, error) {
-	keys := make([]string, len(mismatches))
-	names := make([]string, len(mismatches))
-	for i, m := range mismatches {
-		keys[i] = m.key
-		names[i] = m.parkedName
-	}
-
-	sortedKeys := lists.Distinct(keys)
-	keyStates, err := v.keyStates(ctx, sortedKeys)
-	if err != nil {
-		return entryStates{}, err
-	}
-	parked, err := v.findParked(ctx, names)
-	if err != nil {
-		return entryStates{}, err
-	}
-	return entryStates{parked: parked, sortedKeys: sortedKeys, keyStates: keyStates}, nil
 }
 
 // rereadPages reads one page of each key at its cursor, and hashes the items.

@@ -41,10 +41,12 @@ func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 		return nil
 	}
 
-	clean, err := v.tallyDirty(ctx, before.keys())
+	isDirty, err := v.findDirty(ctx, before.keys())
 	if err != nil {
 		return err
 	}
+	clean := slices.DeleteFunc(before.keys(), func(key string) bool { return isDirty[key] })
+	v.result.Pending += len(before) - len(clean)
 	if len(clean) == 0 {
 		return nil
 	}
@@ -74,23 +76,6 @@ func (v *verifier) verifyFirstRounds(ctx context.Context, keys []string) (mismat
 		keys = mismatches.keys()
 	}
 	return mismatches, nil
-}
-
-// tallyDirty counts the dirty keys as pending, and returns the others.
-func (v *verifier) tallyDirty(ctx context.Context, keys []string) (clean []string, err error) {
-	states, err := v.keyStates(ctx, keys)
-	if err != nil {
-		return nil, err
-	}
-
-	for i, key := range keys {
-		if states[i].Marked {
-			v.result.Pending++
-		} else {
-			clean = append(clean, key)
-		}
-	}
-	return clean, nil
 }
 
 // recordConfirmed adds a finding for each key that differed in the same way in both rounds. The other keys

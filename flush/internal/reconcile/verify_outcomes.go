@@ -36,6 +36,20 @@ func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeySt
 	return states, nil
 }
 
+// findDirty reports for each of the given Redis keys whether it is dirty.
+func (v *verifier) findDirty(ctx context.Context, keys []string) (map[string]bool, error) {
+	states, err := v.keyStates(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
+	dirty := make(map[string]bool)
+	for i, state := range states {
+		dirty[keys[i]] = state.Marked
+	}
+	return dirty, nil
+}
+
 // findParked returns the set of the given entry names that are parked.
 func (v *verifier) findParked(ctx context.Context, names []string) (map[string]bool, error) {
 	entries, err := v.Job.Ledger.GetParked(ctx, names)
