@@ -30,31 +30,22 @@ func (rc *Reconciler) sampleWholeHashes(
 ) ([]batch.Change, error) {
 	values, readErr := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
 
+	var scratch batch.Batch
 	var changes []batch.Change
 	for i := range values {
-		if change, ok := convertWholeHash(r, keys[i], &values[i]); ok {
-			changes = append(changes, change)
+		hash := &values[i]
+		if hash.Type != rows.Hash {
+			continue
 		}
+		item := r.Mapper.ItemOf(keys[i], hash)
+		change := scratch.EmptyChange(r, ledger.Mark{Key: keys[i]}, item)
+		if bad := change.Convert(item, nil); bad.IsRejected() {
+			continue
+		}
+		item.Fields = slices.Concat(item.Fields, hash.OtherFields)
+		changes = append(changes, change)
 	}
 	return changes, readErr
-}
-
-// convertWholeHash builds the change for a hash, and attaches the unmapped fields to its Item. ok is false if
-// the Redis key isn't a hash, or if the mapping rejects its values.
-func convertWholeHash(r *route.Route, redisKey string, hash *rows.Value) (change batch.Change, ok bool) {
-	if hash.Type != rows.Hash {
-		return batch.Change{}, false
-	}
-
-	var scratch batch.Batch
-	item := r.Mapper.ItemOf(redisKey, hash)
-	change = scratch.EmptyChange(r, ledger.Mark{Key: redisKey}, item)
-	if bad := change.Convert(item, nil); bad.IsRejected() {
-		return batch.Change{}, false
-	}
-
-	item.Fields = slices.Concat(item.Fields, hash.OtherFields)
-	return change, true
 }
 
 // samplePreviews collects r's changes until the sample is full, or too many entries have been examined.

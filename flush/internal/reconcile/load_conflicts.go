@@ -12,12 +12,6 @@ import (
 // A conflict is a Redis key or entry that disagrees with its rows, such as a counter that restarted at 1 while its row
 // holds 500. The load overwrites it with PreferDatabase, marks it as dirty with PreferRedis, and otherwise reports it.
 
-// A resolution lists the writes that resolve the conflicts of one page.
-type resolution struct {
-	toReplace []*unit  // the units for which the database wins
-	toFlush   []string // the Redis keys for which Redis wins, once for each of their units
-}
-
 // resolveConflicts applies the preferred side to the units that conflict. A dry run only counts them.
 func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error {
 	if t.toleratesPendingChanges() {
@@ -26,7 +20,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 		}
 	}
 
-	writes := t.tallyConflicts(units)
+	toReplace, toFlush := t.tallyConflicts(units)
 	if t.opts.DryRun {
 		return nil
 	}
@@ -34,10 +28,10 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 	if err := t.forgetAbsentKeys(ctx, units); err != nil {
 		return err
 	}
-	if err := t.replace(ctx, writes.toReplace); err != nil {
+	if err := t.replace(ctx, toReplace); err != nil {
 		return err
 	}
-	_, err := t.Job.Ledger.MarkChanged(ctx, slices.Compact(writes.toFlush))
+	_, err := t.Job.Ledger.MarkChanged(ctx, slices.Compact(toFlush))
 	return err
 }
 
@@ -76,9 +70,9 @@ func (t *tableLoader) uncheckedConflicts(units []*unit) []string {
 	return lists.Distinct(redisKeys)
 }
 
-// tallyConflicts counts each conflict by its outcome, and returns the writes that those outcomes need.
-func (t *tableLoader) tallyConflicts(units []*unit) resolution {
-	var writes resolution
+// tallyConflicts counts each conflict by its outcome, and returns the units for which the database wins, and the
+// Redis key of each unit for which Redis wins.
+func (t *tableLoader) tallyConflicts(units []*unit) (toReplace []*unit, toFlush []string) {
 	for _, u := range units {
 		if !u.hasConflict() {
 			continue
@@ -86,15 +80,15 @@ func (t *tableLoader) tallyConflicts(units []*unit) resolution {
 		switch t.preferenceFor(u.redisKey()) {
 		case PreferDatabase:
 			t.countReplaced(u)
-			writes.toReplace = append(writes.toReplace, u)
+			toReplace = append(toReplace, u)
 		case PreferRedis:
 			t.result.Kept++
-			writes.toFlush = append(writes.toFlush, u.redisKey())
+			toFlush = append(toFlush, u.redisKey())
 		default:
 			t.countUnresolved(u)
 		}
 	}
-	return writes
+	return toReplace, toFlush
 }
 
 // preferenceFor returns the side that wins a conflict.
@@ -130,19 +124,17 @@ func (t *tableLoader) countUnresolved(u *unit) {
 // NULL values, the load doesn't create player:7. A scan that still had a digest (hash of the value) for player:7 would
 // conclude that the application has deleted the key.
 func (t *tableLoader) forgetAbsentKeys(ctx context.Context, units []*unit) error {
-	_, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, t.digestsToForget(units))
-	return err
-}
-
-func (t *tableLoader) digestsToForget(units []*unit) (digests []ledger.Digest) {
 	scansDeleteRows := t.route.DeletableShare() > 0
 	if !t.halted || !scansDeleteRows {
 		return nil
 	}
+
+	var digests []ledger.Digest
 	for _, u := range units {
 		if u.needsNoKey() && !u.hasConflict() {
 			digests = append(digests, ledger.Digest{Key: u.redisKey(), Sum: ledger.SumForget})
 		}
 	}
-	return digests
+	_, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, digests)
+	return err
 }

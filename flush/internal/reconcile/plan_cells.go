@@ -45,28 +45,20 @@ func (p *planner) countCells(change *batch.Change, stored [][]any) {
 			}
 
 			isNull, old := row[i] == nil, counterparts[n]
+			isInserted := old == nil && r.Table.Write != dialect.Update
+			isUpdated := old != nil && r.Table.Write != dialect.Insert
 			switch {
-			case old == nil && r.Table.Write != dialect.Update:
-				counts.countInserted(isNull)
-			case old != nil && r.Table.Write != dialect.Insert && isNull:
-				counts.countCleared(old[i])
+			case isInserted && isNull:
+				counts.Nulls++
+			case isInserted:
+				counts.Omitted++
+			case isUpdated && isNull:
+				counts.Nulls++
+				if old[i] != nil {
+					counts.Erased++
+				}
 			}
 		}
-	}
-}
-
-func (c *CellCounts) countInserted(isNull bool) {
-	if isNull {
-		c.Nulls++
-	} else {
-		c.Omitted++
-	}
-}
-
-func (c *CellCounts) countCleared(stored any) {
-	c.Nulls++
-	if stored != nil {
-		c.Erased++
 	}
 }
 

@@ -38,7 +38,8 @@ func (p *planner) planDirty(ctx context.Context) error {
 	}
 	for _, r := range p.Job.Routes {
 		if slices.Contains(page.HeldMappings, r.Name) {
-			if err := p.planHeldSet(ctx, r); err != nil {
+			countAll := func(page ledger.Page) { p.tables[r.Name].Held += len(page.Marks) }
+			if err := p.planSet(ctx, p.Job.Keys.Held(r.Name), countAll); err != nil {
 				return err
 			}
 		}
@@ -57,12 +58,6 @@ func (p *planner) countPaused(page ledger.Page) {
 			p.tables[r.Name].Held++
 		}
 	}
-}
-
-// planHeldSet plans the keys that already wait for a mapping to resume.
-func (p *planner) planHeldSet(ctx context.Context, r *route.Route) error {
-	countAll := func(page ledger.Page) { p.tables[r.Name].Held += len(page.Marks) }
-	return p.planSet(ctx, p.Job.Keys.Held(r.Name), countAll)
 }
 
 // planSet plans the dirty keys in one sorted set. It calls countHeld with the whole keys of each page, to

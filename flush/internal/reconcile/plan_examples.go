@@ -31,7 +31,9 @@ func describeChange(change *batch.Change, action string, stored [][]any) RowChan
 	if !change.Route.IsMirror {
 		example.Row = change.DescribeKey()
 	}
-	example.Columns = describeUpdatedValues(change, stored)
+	example.Columns = lists.Map(compareRows(change, stored, afterFlush), func(d Difference) ColumnChange {
+		return ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis}
+	})
 	return example
 }
 
@@ -72,13 +74,4 @@ func shownCells(r *route.Route) (start, end int) {
 	default:
 		return 0, rowEnd
 	}
-}
-
-// describeUpdatedValues lists the old and new value of each column that a change would alter.
-func describeUpdatedValues(change *batch.Change, stored [][]any) []ColumnChange {
-	var columns []ColumnChange
-	for _, d := range compareRows(change, stored, afterFlush) {
-		columns = append(columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
-	}
-	return columns
 }

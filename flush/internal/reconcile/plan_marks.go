@@ -26,26 +26,23 @@ func (p *planner) groupMarks(marks []ledger.Mark) markGroups {
 			continue
 		}
 
-		groups.add(r, mark)
+		switch {
+		case mark.IsDelete() && r.OwnsRows:
+			// All of the key's rows are deleted. A walk wouldn't find the key, so it can't be left to planWalked.
+			groups.wholeKeys = append(groups.wholeKeys, mark)
+		case IsWalked(r):
+			groups.walkedCount++
+		case r.IsPaged:
+			groups.pagedKeys[r] = append(groups.pagedKeys[r], mark.Key)
+		default:
+			groups.wholeKeys = append(groups.wholeKeys, mark)
+		}
+
 		if r.FamilyDeletesEntries() {
 			p.surplusCandidates[r] = append(p.surplusCandidates[r], mark.Key)
 		}
 	}
 	return groups
-}
-
-func (g *markGroups) add(r *route.Route, mark ledger.Mark) {
-	switch {
-	case mark.IsDelete() && r.OwnsRows:
-		// All of the key's rows are deleted. A walk wouldn't find the key, so it can't be left to planWalked.
-		g.wholeKeys = append(g.wholeKeys, mark)
-	case IsWalked(r):
-		g.walkedCount++
-	case r.IsPaged:
-		g.pagedKeys[r] = append(g.pagedKeys[r], mark.Key)
-	default:
-		g.wholeKeys = append(g.wholeKeys, mark)
-	}
 }
 
 // planByEntry counts the walked and the paged keys as examined, and plans the entries of the paged ones.

@@ -43,7 +43,9 @@ func (p *planner) planMappingChanges(ctx context.Context, r *route.Route, change
 		changes = splitElements(changes)
 	}
 	if !table.isReadable || !canLookUpRows(r) {
-		p.planAsIfTableEmpty(changes)
+		for i := range changes {
+			p.planChange(&changes[i], nil) // as if the table were empty
+		}
 		return nil
 	}
 
@@ -74,13 +76,6 @@ func splitElements(entries []batch.Change) (elements []batch.Change) {
 func canLookUpRows(r *route.Route) bool {
 	mirrorsStream := r.IsMirror && r.Mapper.Type == rows.Stream
 	return !r.IsCustom() && len(r.Table.Key) > 0 && !mirrorsStream
-}
-
-// planAsIfTableEmpty plans changes whose stored rows can't be read.
-func (p *planner) planAsIfTableEmpty(changes []batch.Change) {
-	for i := range changes {
-		p.planChange(&changes[i], nil)
-	}
 }
 
 // parkAmbiguous counts the changes that a worker would park because they match several stored rows. It returns

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -93,9 +94,7 @@ func (l *loader) countMissing(ctx context.Context, redisKeys []string, result *R
 			continue
 		}
 		result.Missing++
-		if result.Example == "" {
-			result.Example = redisKeys[i]
-		}
+		result.Example = cmp.Or(result.Example, redisKeys[i])
 	}
 	return nil
 }

@@ -21,22 +21,17 @@ func (v *verifier) repair(ctx context.Context, persistent findings) error {
 // forgetWrittenEntries makes the worker write entries again. In streams, and in keys that are read in pages,
 // the worker skips the entries that it has already written, so a mark alone wouldn't repair their rows.
 func (v *verifier) forgetWrittenEntries(ctx context.Context, persistent findings) error {
-	if err := v.Job.Ledger.RewindStreams(ctx, firstWrongEntries(persistent)...); err != nil {
+	var firstWrongEntries []ledger.StreamCursor
+	for redisKey, f := range persistent {
+		if f.firstEntry != "" {
+			firstWrongEntries = append(firstWrongEntries, ledger.StreamCursor{Stream: redisKey, ID: f.firstEntry})
+		}
+	}
+	if err := v.Job.Ledger.RewindStreams(ctx, firstWrongEntries...); err != nil {
 		return err
 	}
 	if v.route.IsPaged && len(persistent) > 0 {
 		return v.Job.Ledger.RequestRewrite(ctx)
 	}
 	return nil
-}
-
-// firstWrongEntries returns, for each stream among the findings, the first entry whose row is missing or wrong.
-func firstWrongEntries(all findings) []ledger.StreamCursor {
-	var cursors []ledger.StreamCursor
-	for redisKey, f := range all {
-		if f.firstEntry != "" {
-			cursors = append(cursors, ledger.StreamCursor{Stream: redisKey, ID: f.firstEntry})
-		}
-	}
-	return cursors
 }

@@ -30,7 +30,10 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (configgua
 	defer cancel()
 
 	var sample configguard.Sample
-	entriesErr := rc.addSampleEntries(ctx, r, keys, &sample)
+	entriesErr := rc.EachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
+		sample.Entries = append(sample.Entries, change.Cells)
+		sample.Stored = append(sample.Stored, stored)
+	})
 	rowsErr := rc.addSampleRows(ctx, r, &sample)
 	defaultsErr := rc.addSampleDefaults(ctx, r, &sample)
 	return sample, cmp.Or(entriesErr, rowsErr, defaultsErr)
@@ -49,16 +52,6 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 		}
 	}
 	return keys
-}
-
-// addSampleEntries adds the first entries of the given Redis keys, and their stored rows.
-func (rc *Reconciler) addSampleEntries(
-	ctx context.Context, r *route.Route, keys []string, sample *configguard.Sample,
-) error {
-	return rc.EachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
-		sample.Entries = append(sample.Entries, change.Cells)
-		sample.Stored = append(sample.Stored, stored)
-	})
 }
 
 // addSampleRows adds the first rows of the table.

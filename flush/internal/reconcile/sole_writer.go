@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -85,8 +86,8 @@ func canUpdateRowsOf(other, r *route.Route) bool {
 // kind = "post" and kind = "video".
 func haveDisjointRows(r, other *route.Route) bool {
 	for i, c := range r.Table.Key {
-		otherIndex, ok := columnIndex(other.Table.Key, c.Name)
-		if !ok {
+		otherIndex := columnIndex(other.Table.Key, c.Name)
+		if otherIndex < 0 {
 			continue
 		}
 		ours := r.Mapper.Constant(i)
@@ -106,18 +107,14 @@ func sharedColumn(r, other *route.Route) (name string, ok bool) {
 		if getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil; getsCurrentTime {
 			continue
 		}
-		if _, shared := columnIndex(other.Table.Columns, column.Name); shared {
+		if columnIndex(other.Table.Columns, column.Name) >= 0 {
 			return column.Name, true
 		}
 	}
 	return "", false
 }
 
-func columnIndex(columns []dialect.Column, name string) (index int, ok bool) {
-	for i := range columns {
-		if strings.EqualFold(columns[i].Name, name) {
-			return i, true
-		}
-	}
-	return 0, false
+// columnIndex returns the index of the named column, or -1.
+func columnIndex(columns []dialect.Column, name string) int {
+	return slices.IndexFunc(columns, func(c dialect.Column) bool { return strings.EqualFold(c.Name, name) })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -62,10 +63,7 @@ func (rc *Reconciler) readStored(
 		return rc.lookUpElements(ctx, t, changes)
 	}
 
-	primaryKeys := make([][]any, len(changes))
-	for i := range changes {
-		primaryKeys[i] = changes[i].PrimaryKey()
-	}
+	primaryKeys := lists.Map(changes, func(change batch.Change) []any { return change.PrimaryKey() })
 	if first.Route.IsMirror {
 		// A mirror's Redis key owns all rows under its PK prefix, so there may be several.
 		return rc.readByPrefix(ctx, t, primaryKeys)

@@ -59,7 +59,9 @@ func (p *planner) planSurplusOf(ctx context.Context, r *route.Route, keys []stri
 		table.Delete += len(deletes)
 		room := p.opts.Changes - len(examples)
 		for _, change := range lists.Head(deletes, room) {
-			examples = append(examples, describeSurplusDelete(&change))
+			example := describeChange(&change, "delete", nil)
+			example.Row = change.DescribeKey()
+			examples = append(examples, example)
 		}
 	})
 
@@ -70,13 +72,4 @@ func (p *planner) planSurplusOf(ctx context.Context, r *route.Route, keys []stri
 	}
 	table.Changes = lists.Head(table.Changes, p.opts.Changes)
 	return nil
-}
-
-func describeSurplusDelete(change *batch.Change) RowChange {
-	return RowChange{
-		Key:   change.Mark.Key,
-		Entry: change.ItemName(),
-		Do:    "delete",
-		Row:   change.DescribeKey(),
-	}
 }
