@@ -2,7 +2,6 @@ package dialect
 
 import (
 	"context"
-	"database/sql"
 	"strings"
 )
 
@@ -21,13 +20,10 @@ const firstUsePrefix = "flush-keys:"
 func (db *DB) ReadFirstUses(ctx context.Context, q Queryer) (map[string]FirstUse, error) {
 	const text = "SELECT resource, fence, epoch, owner FROM lockkeeper_fence WHERE resource LIKE '" + firstUsePrefix + "%'"
 	uses := make(map[string]FirstUse)
-	scan := func(rows *sql.Rows) error {
-		var resource string
-		var use FirstUse
-		err := rows.Scan(&resource, &use.Earliest, &use.Latest, &use.Origin)
-		uses[strings.TrimPrefix(resource, firstUsePrefix)] = use
-		return err
-	}
+	var resource string
+	var use FirstUse
+	add := func() { uses[strings.TrimPrefix(resource, firstUsePrefix)] = use }
+	scan := scanEach(add, &resource, &use.Earliest, &use.Latest, &use.Origin)
 	if err := query(ctx, q, scan, text+unlimited); err != nil {
 		return nil, wrapError("read the consumed key patterns in lockkeeper_fence", err)
 	}

@@ -61,18 +61,14 @@ func (db *DB) findUsageGrants(ctx context.Context, q Queryer, t *Table) (grants 
 	}
 
 	info := newTableInfo(db.server, t)
-	scan := func(rows *sql.Rows) error {
-		var column, grant string
-		if err := rows.Scan(&column, &grant); err != nil {
-			return err
-		}
+	var column, grant string
+	addIfNeeded := func() {
 		usesDefault := t.Write != Update && !info.hasInKey(column) && !info.hasColumn(t.Columns, column)
 		if column == "" || usesDefault {
 			grants = append(grants, grant)
 		}
-		return nil
 	}
-	if err := query(ctx, q, scan, text, schema, name); err != nil {
+	if err := query(ctx, q, scanEach(addIfNeeded, &column, &grant), text, schema, name); err != nil {
 		return nil
 	}
 	return grants

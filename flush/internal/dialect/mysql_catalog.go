@@ -50,19 +50,15 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
   ` + hasDefault + `, coalesce(COLUMN_DEFAULT, '')
 FROM information_schema.COLUMNS WHERE ` + mysqlIsTable + ` ORDER BY ORDINAL_POSITION` + highRowLimit
 
-	scanColumn := func(rows *sql.Rows) error {
-		var c columnInfo
-		err := rows.Scan(&c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault, &c.defaultSQL)
-		if err != nil {
-			return err
-		}
+	var c columnInfo
+	addColumn := func() {
 		c.enforced = s.parseDeclaredType(c.typ)
 		c.nearest = c.enforced.nearestType() // the closest type that a mapping can declare
 		info.dbColumns = append(info.dbColumns, c)
-		return nil
 	}
+	scan := scanEach(addColumn, &c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault, &c.defaultSQL)
 	args := slices.Repeat(s.catalogArgs(info), 2) // mysqlIsTable occurs twice
-	return query(ctx, q, scanColumn, text, args...)
+	return query(ctx, q, scan, text, args...)
 }
 
 // parseDeclaredType parses a COLUMN_TYPE, such as "int(10) unsigned".
@@ -108,7 +104,7 @@ func (s mysql) readUniqueIndexes(ctx context.Context, q Queryer, info *tableInfo
 	text := `SELECT INDEX_NAME, ` + column + `, INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE ` + mysqlIsTable + ` AND NON_UNIQUE = 0` + filter + `
 ORDER BY INDEX_NAME, SEQ_IN_INDEX` + highRowLimit
-	return query(ctx, q, info.scanIndexColumn, text, args...)
+	return info.queryIndexes(ctx, q, text, args...)
 }
 
 // readSearchableIndexes loads the indexes that FORCE INDEX may name. MariaDB can't search the hash index that it
@@ -215,25 +211,23 @@ func (s mysql) isPartitioned(ctx context.Context, q Queryer, info *tableInfo) (f
 
 // checkTransactional rejects a table that doesn't use InnoDB, and a view, whose engine is NULL in the catalog.
 func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableName) error {
-	checkEngine := func(rows *sql.Rows) error {
-		var engine sql.NullString
-		if err := rows.Scan(&engine); err != nil {
-			return err
-		}
-		if !engine.Valid {
-			return fmt.Errorf("view %s %w, because its support for transactions can't be verified: "+
-				"use the underlying table", t.Name, errUnusable)
-		}
-		if !strings.EqualFold(engine.String, "InnoDB") {
-			return fmt.Errorf("table %s %w, because its storage engine is %s and fenced writes require "+
-				"InnoDB transactions; this blocks writes while it copies the table: ALTER TABLE %[1]s ENGINE=InnoDB",
-				t.Name, errUnusable, engine.String)
-		}
-		return nil
+	const text = "SELECT engine FROM information_schema.tables" + whereTableName + " LIMIT 1"
+	engines, err := queryColumn[sql.NullString](ctx, q, text, t.Schema, t.Name)
+	if err != nil || len(engines) == 0 {
+		return err
 	}
 
-	const text = "SELECT engine FROM information_schema.tables" + whereTableName + " LIMIT 1"
-	return query(ctx, q, checkEngine, text, t.Schema, t.Name)
+	engine := engines[0]
+	if !engine.Valid {
+		return fmt.Errorf("view %s %w, because its support for transactions can't be verified: "+
+			"use the underlying table", t.Name, errUnusable)
+	}
+	if !strings.EqualFold(engine.String, "InnoDB") {
+		return fmt.Errorf("table %s %w, because its storage engine is %s and fenced writes require "+
+			"InnoDB transactions; this blocks writes while it copies the table: ALTER TABLE %[1]s ENGINE=InnoDB",
+			t.Name, errUnusable, engine.String)
+	}
+	return nil
 }
 
 // checkPrivileges runs EXPLAIN on a statement, with NULL for every argument. It removes MariaDB's prefix SET STATEMENT
@@ -256,9 +250,9 @@ ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION` + highRowLimit
 	return text, s.catalogArgs(info)
 }
 
-func (s mysql) readTraits(ctx context.Context, q Queryer, info *tableInfo) error {
+func (s mysql) readTraits(ctx context.Context, q Queryer, info *tableInfo) (map[trait][]string, error) {
 	text, args := s.traitsQuery(info)
-	return query(ctx, q, info.scanTrait, text, args...)
+	return queryDetails[trait](ctx, q, text, args...)
 }
 
 // traitsQuery returns a query for the table's auto-increment columns and triggers. Each row is a trait and a detail:

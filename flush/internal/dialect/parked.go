@@ -135,14 +135,9 @@ func (db *DB) EachParkedName(
 	text := db.server.rewritePlaceholders("SELECT id, redis_key, name, waits FROM lockkeeper_parked " +
 		"WHERE job = ? AND part = 0 AND kind <> ? ORDER BY id DESC LIMIT ?")
 
-	scan := func(rows *sql.Rows) error {
-		var e ParkedEntry
-		if err := rows.Scan(&e.ID, &e.Key, &e.Name, &e.Waits); err != nil {
-			return err
-		}
-		visit(e.ID, e.Key, e.Name, e.Waits)
-		return nil
-	}
+	var e ParkedEntry
+	visitEntry := func() { visit(e.ID, e.Key, e.Name, e.Waits) }
+	scan := scanEach(visitEntry, &e.ID, &e.Key, &e.Name, &e.Waits)
 	return query(ctx, q, scan, text, db.server.encodeBytes(job), db.server.encodeBytes("list"), limit)
 }
 
@@ -155,17 +150,14 @@ func (db *DB) CountParked(
 		"WHERE job = ? AND id > ? AND part = 0 AND waits = 0 GROUP BY 1" + highRowLimit
 
 	counts = make(map[string]int)
-	scan := func(rows *sql.Rows) error {
-		var mapping string
-		var count int
-		var maxID int64
-		if err := rows.Scan(&mapping, &count, &maxID); err != nil {
-			return err
-		}
+	var mapping string
+	var count int
+	var maxID int64
+	add := func() {
 		counts[mapping] += count
 		lastID = max(lastID, maxID)
-		return nil
 	}
+	scan := scanEach(add, &mapping, &count, &maxID)
 	err = query(ctx, q, scan, db.server.rewritePlaceholders(text), db.server.encodeBytes(job), afterID)
 	return counts, lastID, err
 }
@@ -260,60 +252,24 @@ func (b *readBudget) spend(ids []int64, sizes map[int64]int) []int64 {
 // queryParked reads entries and reassembles their parts. columns has an expression for each of parkedTextColumns, and
 // from has the FROM and WHERE clauses.
 func (db *DB) queryParked(ctx context.Context, q Queryer, columns, from string, args []any) ([]ParkedEntry, error) {
+	var entries []ParkedEntry
+	var current ParkedEntry                              // only its ID and Waits are set
+	pieces := make([]sql.RawBytes, len(current.texts())) // of each text, from the current row
+	joined := make([]strings.Builder, len(pieces))       // from all of the entry's rows so far
+	addPart := func() {
+		isFirstPart := len(entries) == 0 || entries[len(entries)-1].ID != current.ID
+		if isFirstPart {
+			entries = append(entries, current)
+			clear(joined)
+		}
+		for i, text := range entries[len(entries)-1].texts() {
+			joined[i].Write(pieces[i])
+			*text = joined[i].String()
+		}
+	}
+
 	text := "SELECT id, waits, " + columns + from + " ORDER BY id, part" + unlimited
-	assembler := newPartAssembler()
-	err := query(ctx, q, assembler.scanPart, db.server.rewritePlaceholders(text), args...)
-	return assembler.entries, wrapError("read lockkeeper_parked", err)
+	fields := append([]any{&current.ID, &current.Waits}, pointersTo(pieces)...)
+	err := query(ctx, q, scanEach(addPart, fields...), db.server.rewritePlaceholders(text), args...)
+	return entries, wrapError("read lockkeeper_parked", err)
 }
-
-// A partAssembler joins rows that are sorted by ID and part into entries.
-type partAssembler struct {
-	entries []ParkedEntry
-
-	// Each row is scanned into these fields, through the pointers in dest.
-	id     int64
-	waits  bool
-	fields []assembledField // in the order of ParkedEntry.texts
-	dest   []any
-}
-
-// An assembledField is one string field of the entry that is being read.
-type assembledField struct {
-	piece  sql.RawBytes    // from the current row
-	joined strings.Builder // from all of the entry's rows so far
-}
-
-func newPartAssembler() *partAssembler {
-	fieldCount := len(new(ParkedEntry).texts())
-	a := &partAssembler{fields: make([]assembledField, fieldCount)}
-	a.dest = []any{&a.id, &a.waits}
-	for i := range a.fields {
-		a.dest = append(a.dest, &a.fields[i].piece)
-	}
-	return a
-}
-
-func (a *partAssembler) scanPart(rows *sql.Rows) error {
-	if err := rows.Scan(a.dest...); err != nil {
-		return err
-	}
-	if len(a.entries) == 0 || a.lastEntry().ID != a.id {
-		a.startEntry()
-	}
-
-	for i, text := range a.lastEntry().texts() {
-		field := &a.fields[i]
-		field.joined.Write(field.piece)
-		*text = field.joined.String()
-	}
-	return nil
-}
-
-func (a *partAssembler) startEntry() {
-	a.entries = append(a.entries, ParkedEntry{ID: a.id, Waits: a.waits})
-	for i := range a.fields {
-		a.fields[i].joined.Reset()
-	}
-}
-
-func (a *partAssembler) lastEntry() *ParkedEntry { return &a.entries[len(a.entries)-1] }

@@ -64,12 +64,9 @@ func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...str
 	}
 
 	var secured []securedTable
-	scan := func(rows *sql.Rows) error {
-		var t securedTable
-		err := rows.Scan(&t.quotedName, &t.canonicalName, &t.remedy)
-		secured = append(secured, t)
-		return err
-	}
+	var t securedTable
+	add := func() { secured = append(secured, t) }
+	scan := scanEach(add, &t.quotedName, &t.canonicalName, &t.remedy)
 	columns := []Column{{Type: value.Type{Kind: value.Text}}}
 	names := lists.Map(quotedNames, func(name string) []any { return []any{name} })
 	if err := queryArrays(ctx, q, scan, postgresSecuredQuery, columns, names); err != nil {
@@ -85,12 +82,9 @@ func (s postgres) findSecured(ctx context.Context, q Queryer, quotedNames ...str
 }
 
 func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) error {
-	scan := func(rows *sql.Rows) error {
-		var p policy
-		err := rows.Scan(&p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser, &p.unsetSettings)
-		t.policies = append(t.policies, p)
-		return err
-	}
+	var p policy
+	add := func() { t.policies = append(t.policies, p) }
+	scan := scanEach(add, &p.quotedName, &p.command, &p.condition, &p.isPermissive, &p.namesUser, &p.unsetSettings)
 	return query(ctx, q, scan, postgresPoliciesQuery, t.quotedName)
 }
 

@@ -42,14 +42,9 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	isView := len(traits[viewTrait]) > 0
 
 	primaryByNumber := make(map[int]string)
-	scan := func(rows *sql.Rows) error {
-		var c columnInfo
-		var numberInKey int
-		err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &numberInKey, &c.isView, &c.hasDefault, &c.defaultSQL)
-		if err != nil {
-			return err
-		}
-
+	var c columnInfo
+	var numberInKey int
+	addColumn := func() {
 		// An ordinary SQLite column accepts any value, so its declared type only suggests the closest mapping type.
 		c.enforced.family = unenforcedFamily
 		c.nearest = s.nearestType(c.typ)
@@ -57,8 +52,8 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 		if numberInKey > 0 {
 			primaryByNumber[numberInKey] = c.name
 		}
-		return nil
 	}
+	scan := scanEach(addColumn, &c.name, &c.typ, &c.isNotNull, &c.isComputed, &numberInKey, &c.isView, &c.hasDefault, &c.defaultSQL)
 	if err := query(ctx, q, scan, sqliteColumnsQuery, info.table.Name, isView); err != nil {
 		return err
 	}
@@ -69,10 +64,11 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	return nil
 }
 
-func (s sqlite) readTraits(ctx context.Context, q Queryer, info *tableInfo) error {
-	traits, err := s.traitsOf(ctx, q, info.table.Name)
-	maps.Copy(info.traits, traits)
-	return err
+func (s sqlite) readTraits(ctx context.Context, q Queryer, info *tableInfo) (map[trait][]string, error) {
+	cached, err := s.traitsOf(ctx, q, info.table.Name)
+	traits := make(map[trait][]string)
+	maps.Copy(traits, cached)
+	return traits, err
 }
 
 // writeTargetsQuery omits DELETE triggers.

@@ -369,31 +369,19 @@ type WriteTargets struct {
 // ReadWriteTargets reads the targets of any table, whose name may be spelled as in a statement. It takes no lock on
 // that table, so it doesn't wait for a migration.
 func (db *DB) ReadWriteTargets(ctx context.Context, q Queryer, table string) (WriteTargets, error) {
-	var defaultSchemas, triggered []string
-	tables := []string{table}
-	isView := false
-	scan := func(rows *sql.Rows) error {
-		var kind, detail string
-		if err := rows.Scan(&kind, &detail); err != nil {
-			return err
-		}
-		switch kind {
-		case "schema":
-			defaultSchemas = append(defaultSchemas, strings.ToLower(detail))
-		case "table":
-			tables = append(tables, detail)
-		case "view":
-			isView = true
-		case "trigger":
-			triggered = append(triggered, InsertTargets(detail)...)
-		}
-		return nil
-	}
 	text, args := db.server.writeTargetsQuery(newTableInfo(db.server, &Table{Name: table}))
-	if err := query(ctx, q, scan, text, args...); err != nil {
+	details, err := queryDetails[string](ctx, q, text, args...)
+	if err != nil {
 		return WriteTargets{Tables: []string{withoutSchema(table)}}, db.ignoreIfPermanent(err)
 	}
 
+	tables := append([]string{table}, details["table"]...)
+	var triggered []string
+	for _, source := range details["trigger"] {
+		triggered = append(triggered, InsertTargets(source)...)
+	}
+
+	defaultSchemas := lists.Map(details["schema"], strings.ToLower)
 	trimDefaultSchema := func(name string) string {
 		if schema, _, _ := strings.Cut(name, "."); slices.Contains(defaultSchemas, strings.ToLower(schema)) {
 			return withoutSchema(name)
@@ -403,6 +391,6 @@ func (db *DB) ReadWriteTargets(ctx context.Context, q Queryer, table string) (Wr
 	return WriteTargets{
 		Tables:    lists.Map(tables, trimDefaultSchema),
 		Triggered: lists.Map(triggered, trimDefaultSchema),
-		IsView:    isView,
+		IsView:    len(details["view"]) > 0,
 	}, nil
 }

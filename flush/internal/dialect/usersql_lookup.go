@@ -206,12 +206,8 @@ func (s *missingRowSearch) removeFound(ctx context.Context) error {
 // removeListed is a shortcut for the keys that are stored with exactly the same text.
 func (s *missingRowSearch) removeListed(ctx context.Context) error {
 	isStored := make(map[string]bool, len(s.missing))
-	scan := func(rows *sql.Rows) error {
-		var stored string
-		err := rows.Scan(&stored)
-		isStored[stored] = true
-		return err
-	}
+	var stored string
+	scan := scanEach(func() { isStored[stored] = true }, &stored)
 	err := forEachGroup(s.missing, maxListedKeys, maxSearchedSize, func(keys [][]any) error {
 		keys = padKeys(keys)
 		return s.query(ctx, s.lookup.SelectKeys(len(keys)), keys, scan)
@@ -226,11 +222,7 @@ func (s *missingRowSearch) removeExisting(ctx context.Context, lockClause string
 	err := forEachGroup(s.missing, maxExistsKeys, maxSearchedSize, func(keys [][]any) error {
 		padded := padKeys(keys)
 		exists := make([]bool, len(padded))
-		fields := make([]any, len(padded))
-		for i := range fields {
-			fields[i] = &exists[i]
-		}
-		err := s.query(ctx, s.lookup.SelectExists(len(padded), lockClause), padded, scanInto(fields...))
+		err := s.query(ctx, s.lookup.SelectExists(len(padded), lockClause), padded, scanInto(pointersTo(exists)...))
 		for i, key := range keys {
 			if !exists[i] {
 				missing = append(missing, key)

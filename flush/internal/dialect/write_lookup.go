@@ -2,7 +2,6 @@ package dialect
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"math"
@@ -67,15 +66,9 @@ func (p *plan) unifyKeyColumn(ctx context.Context, q Queryer, i int, keys, unifi
 		" FROM (" + values.query + ") AS a"
 	text := "SELECT n, earliest FROM (" + withEarliest + ") AS b WHERE n <> earliest" + highRowLimit
 
-	useEarliest := func(result *sql.Rows) error {
-		var n, earliest int
-		if err := result.Scan(&n, &earliest); err != nil {
-			return err
-		}
-		unified[n][i] = keys[earliest][i]
-		return nil
-	}
-	return query(ctx, q, useEarliest, text, values.args...)
+	var n, earliest int
+	useEarliest := func() { unified[n][i] = keys[earliest][i] }
+	return query(ctx, q, scanEach(useEarliest, &n, &earliest), text, values.args...)
 }
 
 // lookUpAndWrite is the slow path: it locks the existing rows, inserts the missing ones, and then updates the existing
