@@ -9,11 +9,6 @@ import (
 // AssignsColumns reports whether a mapping's statements, whose parameters are names, can set columns of an existing row.
 // The database is unknown, so it tries the syntax of each.
 func AssignsColumns(texts, names []string) bool {
-	for _, known := range servers {
-		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
-		if err == nil && slices.ContainsFunc(statements, (*usersql.Statement).AssignsColumns) {
-			return true
-		}
-	}
-	return false
+	statements := slices.Concat(parseInEverySyntax(texts, names)...)
+	return slices.ContainsFunc(statements, (*usersql.Statement).AssignsColumns)
 }

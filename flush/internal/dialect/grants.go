@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // FindMissingGrants returns a GRANT statement for each table, schema and sequence on which the user lacks a privilege.
@@ -55,11 +54,8 @@ func (db *DB) findUsageGrants(ctx context.Context, q Queryer, t *Table) (grants 
 	if text == "" {
 		return nil
 	}
-	schema, name, hasSchema := strings.Cut(t.Name, ".")
-	if !hasSchema {
-		schema, name = "", t.Name
-	}
 
+	name := splitTableName(t.Name)
 	info := newTableInfo(db.server, t)
 	var column, grant string
 	addIfNeeded := func() {
@@ -68,7 +64,7 @@ func (db *DB) findUsageGrants(ctx context.Context, q Queryer, t *Table) (grants 
 			grants = append(grants, grant)
 		}
 	}
-	if err := query(ctx, q, scanEach(addIfNeeded, &column, &grant), text, schema, name); err != nil {
+	if err := query(ctx, q, scanEach(addIfNeeded, &column, &grant), text, name.Schema, name.Name); err != nil {
 		return nil
 	}
 	return grants
@@ -88,7 +84,7 @@ func (db *DB) probeAccess(ctx context.Context, q Queryer, t *Table, quotedName s
 
 // RestoreRole switches back to the role that the transaction had when it first called LimitWaits.
 func (db *DB) RestoreRole(ctx context.Context, tx *sql.Tx) error {
-	return wrapError("restore the session's role", db.server.restoreRole(ctx, tx))
+	return wrapError("restore the session's role", execOptional(ctx, tx, db.server.facts().restoreRoleSQL))
 }
 
 // HideFromPublicAPI revokes the privileges of Supabase's API roles on Lockkeeper's own tables, and returns the statements

@@ -165,9 +165,9 @@ func (s mysql) lockReferencedRows(
 
 // selectReferencedSQL returns a query for the given number of rows in a foreign key's parent table.
 func (s mysql) selectReferencedSQL(p *plan, ref reference, keyCount int) string {
-	table := s.quoteEscaped(ref.parent)
-	if ref.schema != "" {
-		table = s.quoteEscaped(ref.schema) + "." + table
+	table := s.quoteEscaped(ref.parent.Name)
+	if ref.parent.Schema != "" {
+		table = s.quoteEscaped(ref.parent.Schema) + "." + table
 	}
 	columns := lists.Map(ref.parentColumns, s.quoteEscaped)
 

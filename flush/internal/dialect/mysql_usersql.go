@@ -109,7 +109,7 @@ func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, lockin
 	if len(rows) >= minCombinedRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)
 	}
-	return b.runRowByRow(ctx, tx, b.chooseTexts(locking), rows)
+	return b.user.runTexts(ctx, tx, b.chooseTexts(locking), rows, b.encodeArgument)
 }
 
 // chooseTexts returns the SQL of each statement, with the lock timeouts that locking allows.
@@ -137,11 +137,6 @@ func (b *mysqlBinding) chooseTexts(locking Locking) []string {
 // locksOnlyNewRows reports whether stmt is an INSERT without ON DUPLICATE KEY UPDATE or a SELECT.
 func locksOnlyNewRows(stmt *usersql.Statement) bool {
 	return stmt.At(stmt.Verb).Is("INSERT") && !stmt.Has("UPDATE", "SELECT")
-}
-
-func (b *mysqlBinding) runRowByRow(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {
-	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
-	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }
 
 // chooseSettings returns the settings that a user's statement needs and the worker's session lacks, such as strict mode
@@ -328,7 +323,7 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 		group := unsent[:len(groupArgs)]
 		unsent = unsent[len(groupArgs):]
 		if len(group) == 1 {
-			return b.runRowByRow(ctx, tx, b.texts, group)
+			return b.user.runTexts(ctx, tx, b.texts, group, b.encodeArgument)
 		}
 		return sender.send(ctx, groupArgs)
 	})

@@ -336,7 +336,7 @@ func (layout updateLayout) buildArguments(p *plan, newValue *keyCase, rows [][]a
 
 	args := make([]any, 0, len(rows)*layout.argumentsPerRow+1)
 	for _, i := range layout.caseColumns {
-		args = newValue.appendUpdateArguments(args, encoded, i)
+		args = newValue.appendArguments(args, encoded, i)
 	}
 	args = append(args, p.versionArgs(version)...)
 	for n := range rows {
@@ -502,8 +502,8 @@ type flatRows struct {
 
 func (r flatRows) row(n int) []any { return r.values[n*r.width : (n+1)*r.width] }
 
-// appendUpdateArguments appends the arguments of a thenNewValue expression that sets column i.
-func (c *keyCase) appendUpdateArguments(args []any, rows flatRows, i int) []any {
+// appendArguments appends the arguments of the expression. With thenNewValue, it takes the new values from column i.
+func (c *keyCase) appendArguments(args []any, rows flatRows, i int) []any {
 	keyWidth := len(c.plan.table.Key)
 	for _, argument := range c.arguments {
 		row := rows.row(argument.row)
@@ -512,15 +512,6 @@ func (c *keyCase) appendUpdateArguments(args []any, rows flatRows, i int) []any 
 		} else {
 			args = append(args, row[:keyWidth]...)
 		}
-	}
-	return args
-}
-
-// lookupArguments returns the arguments of a thenKeyIndex expression, which binds only keys.
-func (c *keyCase) lookupArguments(keys flatRows) []any {
-	var args []any
-	for _, argument := range c.arguments {
-		args = append(args, keys.row(argument.row)...)
 	}
 	return args
 }

@@ -29,17 +29,12 @@ func (c *castSearch) widenCasts(ctx context.Context, previous castChoice) error 
 		lossy = append(lossy, "::smallint", "::integer")
 	}
 
-	n := 0
-	for i, token := range c.statement.Tokens {
-		if token.Kind != usersql.Param {
-			continue
-		}
+	for n, i := range c.statement.ParamTokens() {
 		if slices.Contains(lossy, c.casts[n]) {
 			if err := c.widenCast(ctx, n, c.statement.ArgumentsAround(i)); err != nil {
 				return err
 			}
 		}
-		n++
 	}
 	return nil
 }

@@ -150,14 +150,9 @@ type parameterUse struct{ statement, token int }
 // findZoneDependence returns the uses of parameters whose results may depend on the session's time zone.
 func (b *postgresBinding) findZoneDependence() (uses []parameterUse) {
 	for i, stmt := range b.user.parsed {
-		casts := b.casts[i]
-		for position, token := range stmt.Tokens {
-			if token.Kind != usersql.Param {
-				continue
-			}
-			cast := casts[0]
-			casts = casts[1:]
-			isTime := b.user.params[token.Param].Type.Kind == value.Timestamp && cast != "::timestamp"
+		for n, position := range stmt.ParamTokens() {
+			cast := b.casts[i][n]
+			isTime := b.user.params[stmt.Params[n]].Type.Kind == value.Timestamp && cast != "::timestamp"
 			if isTime && stmt.DependsOnZone(position, cast != noCast) {
 				uses = append(uses, parameterUse{statement: i, token: position})
 			}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqlerr"
 )
@@ -170,10 +171,7 @@ func (db *DB) LookUp(
 		stored, err = lookUpRows(ctx, q, p, rows, noLock, maxBytes)
 		return err
 	})
-	if err == nil {
-		return stored, nil
-	}
-	if db.Classify(err, sqlerr.Code) != BadRow {
+	if err == nil || db.Classify(err, sqlerr.Code) != BadRow {
 		return stored, err
 	}
 
@@ -216,15 +214,10 @@ func lookUpRows(
 func matchRows(
 	ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, visit func(n int, stored []any) error,
 ) error {
-	keys := make([][]any, len(rows))
-	for n, row := range rows {
-		keys[n] = row[:len(p.table.Key)]
-	}
-
 	// The keys are sent in groups that each fit into one statement.
 	scanner := newMatchScanner(p)
 	maxKeys, maxBytes := p.server.lookupLimits(p, lock)
-	return forEachGroup(keys, maxKeys, maxBytes, func(group [][]any) error {
+	return forEachGroup(p.keysOf(rows), maxKeys, maxBytes, func(group [][]any) error {
 		scanner.startGroup(group)
 		return p.server.lookUpRows(ctx, q, p, group, lock, func(result *sql.Rows) error {
 			n, err := scanner.scan(result)
@@ -234,6 +227,11 @@ func matchRows(
 			return visit(n, scanner.stored)
 		})
 	})
+}
+
+// keysOf returns the key of each row, without copying its values.
+func (p *plan) keysOf(rows [][]any) [][]any {
+	return lists.Map(rows, func(row []any) []any { return row[:len(p.table.Key)] })
 }
 
 // A matchScanner decodes the results of a lookup. If a statement looks up the IDs 40 and 70, and only 70 has a row,
@@ -315,21 +313,13 @@ func (db *DB) FindDuplicateRows(ctx context.Context, q Queryer, t *Table, keys [
 	if err != nil && db.Classify(err, sqlerr.Code) == BadRow {
 		// One key that is invalid for its column fails the whole query. Bisect to check the others.
 		if len(keys) > 1 {
-			return db.findDuplicatesInHalves(ctx, q, t, keys)
+			return ReadHalves(keys, func(half [][]any) ([]error, error) {
+				return db.FindDuplicateRows(ctx, q, t, half)
+			})
 		}
 		return reasons, nil // an invalid key has no rows, so it has no duplicates
 	}
 	return reasons, err
-}
-
-func (db *DB) findDuplicatesInHalves(ctx context.Context, q Queryer, t *Table, keys [][]any) ([]error, error) {
-	half := len(keys) / 2
-	first, err := db.FindDuplicateRows(ctx, q, t, keys[:half])
-	if err != nil {
-		return nil, err
-	}
-	second, err := db.FindDuplicateRows(ctx, q, t, keys[half:])
-	return append(first, second...), err
 }
 
 // markDuplicateRows sets reasons[i] if keys[i] matches several rows.

@@ -148,7 +148,7 @@ func checkAffinities(info *tableInfo) (errs []error) {
 		if allowsTextInNumericColumn(info.table, c) {
 			continue // each value is checked when it is written
 		}
-		if hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type) {
+		if affinityOf(dbColumn.typ).isNumber() && changesAsNumber(c.Type) {
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, "+
 				"so SQLite would convert %s values to numbers: "+
 				"use a TEXT column, or map it as a numeric type of at most 15 digits",

@@ -1,34 +1,5 @@
 package dialect
 
-import "strings"
-
-// An affinity is the type to which a SQLite column converts values where possible.
-type affinity int
-
-const (
-	noAffinity affinity = iota
-	textAffinity
-	numericAffinity // includes INTEGER, which stores values the same way
-	realAffinity
-	anyAffinity // noAffinity in a STRICT table, and otherwise numericAffinity
-)
-
-func affinityOf(declared string) affinity {
-	switch {
-	case strings.EqualFold(declared, "ANY"):
-		return anyAffinity
-	case hasRealAffinity(declared):
-		return realAffinity
-	case hasNumericAffinity(declared):
-		return numericAffinity
-	case containsAny(strings.ToUpper(declared), "CHAR", "CLOB", "TEXT"):
-		return textAffinity
-	}
-	return noAffinity
-}
-
-func (a affinity) isNumber() bool { return a == numericAffinity || a == realAffinity }
-
 // lookupFindsParent goes by affinities, since the declared types needn't match. A foreign key sees a value after both
 // the child's and the parent's affinity have converted it, whereas a lookup applies only the parent's. They agree if
 // the child keeps the value, or if the parent repeats or undoes its conversion.

@@ -66,7 +66,7 @@ func (sqlite) nearestType(declared string) value.Type {
 
 	// Other names go by their affinity: varchar(20) holds text, whereas point would convert 007 to a number.
 	untyped := declared == "" || strings.EqualFold(declared, "any")
-	if untyped || hasNumericAffinity(declared) {
+	if untyped || affinityOf(declared).isNumber() {
 		return value.Type{}
 	}
 	return value.Type{Kind: value.Text}
@@ -75,8 +75,8 @@ func (sqlite) nearestType(declared string) value.Type {
 // buildCodec returns the codec for a mapped column, which says how values are formatted and checked. It never sets
 // suggestedType, because a column accepts any value unless its table is STRICT.
 func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
-	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(dbColumn.typ)}
-	if hasNumericAffinity(dbColumn.typ) && allowsTextInNumericColumn(info.table, c) {
+	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && affinityOf(dbColumn.typ) == realAffinity}
+	if affinityOf(dbColumn.typ).isNumber() && allowsTextInNumericColumn(info.table, c) {
 		codec.checkFormat = checkNumeral
 	}
 
@@ -115,7 +115,7 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 // findAmbiguity detects an integer key in a floating-point column, which rounds large numbers. Collations are checked
 // by readCollatedIndexes instead.
 func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
-	if t.Kind == value.Int64 && hasRealAffinity(dbColumn.typ) {
+	if t.Kind == value.Int64 && affinityOf(dbColumn.typ) == realAffinity {
 		return ambiguity{reason: ambiguousType(dbColumn), change: "it must be INTEGER", converts: true}
 	}
 	return ambiguity{}
@@ -166,21 +166,33 @@ func changesAsNumber(t value.Type) bool {
 	return false
 }
 
-// hasNumericAffinity reports whether a column of this declared type converts text that looks like a number. SQLite
-// decides by substrings of the type's name, and INT takes precedence over all others.
-func hasNumericAffinity(declared string) bool {
-	name := strings.ToUpper(declared)
-	switch {
+// An affinity is the type to which a SQLite column converts values where possible.
+type affinity int
+
+const (
+	noAffinity affinity = iota
+	textAffinity
+	numericAffinity // includes INTEGER, which stores values the same way
+	realAffinity
+	anyAffinity // noAffinity in a STRICT table, and otherwise numericAffinity
+)
+
+// affinityOf applies SQLite's rules, which look for substrings of the declared type in this order.
+func affinityOf(declared string) affinity {
+	switch name := strings.ToUpper(declared); {
+	case name == "ANY":
+		return anyAffinity
 	case strings.Contains(name, "INT"):
-		return true
-	case name == "" || name == "ANY":
-		return false
+		return numericAffinity
+	case containsAny(name, "CHAR", "CLOB", "TEXT"):
+		return textAffinity
+	case name == "" || strings.Contains(name, "BLOB"):
+		return noAffinity
+	case containsAny(name, "REAL", "FLOA", "DOUB"):
+		return realAffinity
 	}
-	return !containsAny(name, "CHAR", "CLOB", "TEXT", "BLOB")
+	return numericAffinity
 }
 
-// hasRealAffinity reports whether SQLite converts integers to floats in a column of this declared type.
-func hasRealAffinity(declared string) bool {
-	typ := strings.ToUpper(declared)
-	return containsAny(typ, "REAL", "FLOA", "DOUB") && hasNumericAffinity(typ) && !strings.Contains(typ, "INT")
-}
+// isNumber reports whether a column is sure to convert text that looks like a number.
+func (a affinity) isNumber() bool { return a == numericAffinity || a == realAffinity }

@@ -31,14 +31,7 @@ func (b *sqliteBinding) probe(ctx context.Context, q preparer, i int) error {
 }
 
 func (b *sqliteBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ Locking) error {
-	r := &statementRun{
-		Statements: b.user,
-		tx:         tx,
-		encode:     b.encodeParameter,
-	}
-	return r.withPrepared(ctx, b.texts, func() error {
-		return r.runRowByRow(ctx, rows, r.execStatement)
-	})
+	return b.user.runTexts(ctx, tx, b.texts, rows, b.encodeParameter)
 }
 
 // encodeParameter encodes a value for the driver. Times get the format of SQLite's datetime().
@@ -63,14 +56,10 @@ const (
 func (b *sqliteBinding) bindText(stmt *usersql.Statement) string {
 	texts := make([]string, len(stmt.Tokens))
 	bound := usersql.Statement{Tokens: slices.Clone(stmt.Tokens)}
-	position := 0
-	for i, t := range stmt.Tokens {
-		if t.Kind != usersql.Param {
-			continue
-		}
-		position++
+	for n, i := range stmt.ParamTokens() {
+		position := n + 1
 		texts[i] = "?"
-		if b.user.params[t.Param].Type.Kind != value.Decimal {
+		if b.user.params[stmt.At(i).Param].Type.Kind != value.Decimal {
 			continue
 		}
 

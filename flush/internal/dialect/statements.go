@@ -370,7 +370,7 @@ func sumGroups(
 }
 
 // ReadHalves reads the two halves of items separately, and joins the results.
-func ReadHalves(items [][]any, read func(half [][]any) ([][]any, error)) ([][]any, error) {
+func ReadHalves[T any](items [][]any, read func(half [][]any) ([]T, error)) ([]T, error) {
 	first, err := read(items[:len(items)/2])
 	if err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package dialect
 import (
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
@@ -22,16 +21,23 @@ func FindTableUse(texts, names []string) TableUse {
 	return usersql.FindTableUse(parseInLikeliestSyntax(texts, names))
 }
 
+// parseInEverySyntax parses statements for an unknown database. It returns the result of each syntax that accepts them.
+func parseInEverySyntax(texts, names []string) (results [][]*usersql.Statement) {
+	for _, known := range servers {
+		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
+		if err == nil {
+			results = append(results, statements)
+		}
+	}
+	return results
+}
+
 // parseInLikeliestSyntax parses statements for an unknown database. It uses the syntax that yields the fewest tokens,
 // and has therefore recognized the most quotes and comments.
 func parseInLikeliestSyntax(texts, names []string) []*usersql.Statement {
 	var best []*usersql.Statement
 	fewest := math.MaxInt
-	for _, known := range servers {
-		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
-		if err != nil {
-			continue
-		}
+	for _, statements := range parseInEverySyntax(texts, names) {
 		tokens := 0
 		for _, s := range statements {
 			tokens += len(s.Tokens)
@@ -46,12 +52,8 @@ func parseInLikeliestSyntax(texts, names []string) []*usersql.Statement {
 
 // Use is like FindTableUse, for the generated statements that insert into the table.
 func (t *Table) Use() TableUse {
-	name := usersql.TableName{Name: t.Name}
-	if schema, table, isQualified := strings.Cut(t.Name, "."); isQualified {
-		name = usersql.TableName{Schema: schema, Name: table}
-	}
 	return TableUse{
-		Inserted:    []usersql.TableName{name},
+		Inserted:    []TableName{splitTableName(t.Name)},
 		Accumulates: slices.ContainsFunc(t.Columns, func(c Column) bool { return c.hasMerge() }),
 	}
 }

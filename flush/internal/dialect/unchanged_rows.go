@@ -101,11 +101,7 @@ func (w *writer) filterByHotColumn(ctx context.Context, hot *hotColumn, rows [][
 
 // markEqualRowsAt calls markEqualRows for only the rows at the given indexes.
 func (w *writer) markEqualRowsAt(ctx context.Context, indexes []int, rows [][]any, outcomes []Outcome) error {
-	subset := make([][]any, len(indexes))
-	for i, n := range indexes {
-		subset[i] = rows[n]
-	}
-
+	subset := valuesAt(rows, indexes)
 	subsetOutcomes := make([]Outcome, len(subset))
 	if err := w.markEqualRows(ctx, subset, subsetOutcomes); err != nil {
 		return err

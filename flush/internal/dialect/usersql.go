@@ -28,25 +28,13 @@ func UnusedValues(texts, names []string) []string {
 	if len(texts) == 0 {
 		return nil
 	}
-	used := findUsedParameters(texts, names)
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] })
-}
-
-// findUsedParameters returns the names that the statements use in the syntax of at least one database.
-func findUsedParameters(texts, names []string) map[string]bool {
 	used := make(map[string]bool)
-	for _, known := range servers {
-		statements, err := usersql.Parse(&known.newServer().facts().syntax, texts, names)
-		if err != nil {
-			continue // the statements may be written for another database
-		}
-		for _, s := range statements {
-			for _, i := range s.Params {
-				used[names[i]] = true
-			}
+	for _, stmt := range slices.Concat(parseInEverySyntax(texts, names)...) {
+		for _, i := range stmt.Params {
+			used[names[i]] = true
 		}
 	}
-	return used
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] })
 }
 
 // CheckStatements returns an error if the statements are invalid in every database's syntax. names lists the
@@ -267,6 +255,12 @@ type statementRun struct {
 	encode   func(v any) any // returns a value encoded for the driver
 	prepared []*sql.Stmt
 	sent     []string // the SQL of each prepared statement, including its tag
+}
+
+// runTexts prepares the SQL of each statement, and runs it row by row. encode converts a value for the driver.
+func (s *Statements) runTexts(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any, encode func(v any) any) error {
+	r := &statementRun{Statements: s, tx: tx, encode: encode}
+	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }
 
 // withPrepared prepares texts, calls run, and closes the prepared statements.

@@ -121,13 +121,7 @@ func (s *Statement) splitList(start int) []span {
 
 // usesOf returns the indexes of the tokens that stand for a parameter.
 func (s *Statement) usesOf(param int) []int {
-	var uses []int
-	for i, t := range s.Tokens {
-		if t.Kind == Param && t.Param == param {
-			uses = append(uses, i)
-		}
-	}
-	return uses
+	return slices.DeleteFunc(s.ParamTokens(), func(i int) bool { return s.Tokens[i].Param != param })
 }
 
 // functionAt returns the function whose arguments open at token i, or the zero Token if the parenthesis only groups.

@@ -188,12 +188,10 @@ func namesReservedTable(t Token) bool {
 
 // bindParams records which of names each parameter refers to, both in its token and in s.Params.
 func (s *Statement) bindParams(names []string) {
-	for i, t := range s.Tokens {
-		if t.Kind == Param {
-			nameIndex := slices.Index(names, t.paramName())
-			s.Tokens[i].Param = nameIndex
-			s.Params = append(s.Params, nameIndex)
-		}
+	for _, i := range s.ParamTokens() {
+		nameIndex := slices.Index(names, s.Tokens[i].paramName())
+		s.Tokens[i].Param = nameIndex
+		s.Params = append(s.Params, nameIndex)
 	}
 }
 
