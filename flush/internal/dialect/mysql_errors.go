@@ -204,7 +204,7 @@ func (s mysql) explainRejection(
 		return "", s.explainOtherKey(ctx, q, p)
 	}
 
-	blamed, found := findBlamedColumn(p, rows, rejection, code)
+	blamed := findBlamedColumn(p, rows, rejection, code)
 
 	// Adding 100 to a stored 100 overflows a TINYINT, although the value itself fits. If no column was found,
 	// blamed.info is nil, and explainSum considers every column with a delta.
@@ -213,7 +213,7 @@ func (s mysql) explainRejection(
 			return column, reason
 		}
 	}
-	if !found {
+	if blamed.info == nil {
 		return "", ""
 	}
 	return p.columns[blamed.index].Name, blamed.explain(rows, code)
@@ -223,7 +223,7 @@ func (s mysql) explainRejection(
 func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	const unknownIndex = "a row with a different key has the same values in a unique index"
 	info := newTableInfo(s, p.table)
-	if err := info.readIndexes(ctx, q); err != nil {
+	if err := s.readIndexes(ctx, q, info); err != nil {
 		return unknownIndex
 	}
 
@@ -242,7 +242,7 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 		strings.Join(names, " or ") + ": change one of the two"
 }
 
-// A blamedColumn is the column that caused an error.
+// A blamedColumn is the column that caused an error. Its info is nil if the column is unknown.
 type blamedColumn struct {
 	index int // in plan.columns
 	info  *columnInfo
@@ -270,7 +270,7 @@ func (c blamedColumn) explain(rows [][]any, code string) string {
 }
 
 // findBlamedColumn returns the column that caused an error, if it can be identified.
-func findBlamedColumn(p *plan, rows [][]any, rejection error, code string) (blamed blamedColumn, found bool) {
+func findBlamedColumn(p *plan, rows [][]any, rejection error, code string) (blamed blamedColumn) {
 	if code == mysqlImpossibleConversion {
 		return findUnconvertibleColumn(p, rows, rejection)
 	}
@@ -279,13 +279,13 @@ func findBlamedColumn(p *plan, rows [][]any, rejection error, code string) (blam
 	if columnErr, ok := errors.AsType[columnError](rejection); ok {
 		blamed.info = p.findColumn(columnErr.column)
 		blamed.index = slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == columnErr.column })
-		return blamed, blamed.info != nil
+		return blamed
 	}
 
 	if slices.Contains(mysqlColumnErrors, code) {
 		return findNamedColumn(p, rejection.Error())
 	}
-	return blamedColumn{}, false
+	return blamedColumn{}
 }
 
 // mysqlColumnErrors are the errors whose message names a column.
@@ -296,18 +296,17 @@ var mysqlColumnErrors = []string{
 
 // findNamedColumn returns the column that a server's message names. The message may be in any language, so it
 // looks for the last quoted column name, as in "Data too long for column 'title' at row 1".
-func findNamedColumn(p *plan, message string) (blamed blamedColumn, found bool) {
+func findNamedColumn(p *plan, message string) (blamed blamedColumn) {
 	lastOffset := -1
 	for i, mapped := range p.columns {
 		dbColumn := p.codecs[i].column // nil if the column doesn't exist, or the catalog hasn't been read
 		offset := lastIndexOfQuoted(message, mapped.Name)
 		if dbColumn != nil && offset > lastOffset {
 			blamed = blamedColumn{index: i, info: dbColumn}
-			found = true
 			lastOffset = offset
 		}
 	}
-	return blamed, found
+	return blamed
 }
 
 // lastIndexOfQuoted is like strings.LastIndex, for a column name in any kind of quotes.
@@ -322,7 +321,7 @@ func lastIndexOfQuoted(message, name string) int {
 
 // findUnconvertibleColumn returns the column that caused mysqlImpossibleConversion. The error only names a character
 // set, such as latin1, so this succeeds if exactly one latin1 column was sent a character that latin1 may lack.
-func findUnconvertibleColumn(p *plan, rows [][]any, rejection error) (blamed blamedColumn, found bool) {
+func findUnconvertibleColumn(p *plan, rows [][]any, rejection error) blamedColumn {
 	var candidates []blamedColumn
 	for i := range p.columns {
 		dbColumn := p.codecs[i].column
@@ -339,9 +338,9 @@ func findUnconvertibleColumn(p *plan, rows [][]any, rejection error) (blamed bla
 	}
 
 	if len(candidates) != 1 {
-		return blamedColumn{}, false
+		return blamedColumn{}
 	}
-	return candidates[0], true
+	return candidates[0]
 }
 
 // maxSafeRune returns the rune up to which a character set is known to have every character.

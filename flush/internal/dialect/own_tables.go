@@ -193,7 +193,7 @@ func (db *DB) lacksUniqueKey(ctx context.Context, q Queryer, table string, key [
 	if !info.exists() || info.isView() {
 		return false
 	}
-	if err := info.readIndexes(ctx, q); err != nil {
+	if err := db.server.readIndexes(ctx, q, info); err != nil {
 		return false
 	}
 	return len(info.keyIndexColumns()) < len(key)

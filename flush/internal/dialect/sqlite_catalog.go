@@ -132,9 +132,9 @@ FROM pragma_foreign_key_list(?1) AS f ORDER BY f.id, f.seq`
 }
 
 // readIndexes loads the unique indexes, and records the problems that make the table unusable.
-func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
+func (sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	info.problems = append(info.problems, checkAffinities(info)...)
-	return s.readCollatedIndexes(ctx, q, info)
+	return readCollatedIndexes(ctx, q, info)
 }
 
 // checkAffinities returns an error for each column that would silently convert the mapping's values to numbers. An
@@ -166,9 +166,8 @@ const uniqueIndexColumnsQuery = "SELECT l.name, coalesce(x.name, ''), x.coll, l.
 
 // readCollatedIndexes reads the unique indexes into info. Each index can have collations of its own, such as NOCASE,
 // under which Ann and ann are the same key.
-func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
+func readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	indexes := &collatedIndexes{
-		server:     s,
 		info:       info,
 		collations: make(map[string][]string),
 		ambiguous:  make(map[string]error),
@@ -189,8 +188,7 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 
 // collatedIndexes collects the collations of a table's unique indexes. Its maps are keyed by index name.
 type collatedIndexes struct {
-	server sqlite
-	info   *tableInfo
+	info *tableInfo
 
 	primaryIndex string              // the name of the primary key's index, if it has one
 	collations   map[string][]string // one collation for each column of the index
@@ -223,12 +221,9 @@ func (c *collatedIndexes) addColumn(rows *sql.Rows) error {
 
 // isTextKey reports whether a column is in the mapping's key, with the type text.
 func (c *collatedIndexes) isTextKey(column string) bool {
-	for _, key := range c.info.table.Key {
-		if key.Type.Kind == value.Text && c.server.isSameColumn(key.Name, column) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.info.table.Key, func(key Column) bool {
+		return key.Type.Kind == value.Text && c.info.server.isSameColumn(key.Name, column)
+	})
 }
 
 // applyToKeyColumns gives each key column the collation that it has in a unique index on the key, so that lookups

@@ -163,7 +163,7 @@ func (p *plan) checkConversions() (errs []error) {
 		if dbColumn == nil {
 			continue
 		}
-		if problem, found := p.findConversionProblem(i); found {
+		if problem := p.findConversionProblem(i); problem != "" {
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, %s",
 				dbColumn.name, p.table.Name, dbColumn.typ, problem))
 		}
@@ -171,53 +171,54 @@ func (p *plan) checkConversions() (errs []error) {
 	return errs
 }
 
-// findConversionProblem returns the rest of a sentence that begins with "column c of table t has type x, ".
-func (p *plan) findConversionProblem(i int) (problem string, found bool) {
+// findConversionProblem returns the rest of a sentence that begins with "column c of table t has type x, ". It
+// returns "" if the type is suitable.
+func (p *plan) findConversionProblem(i int) string {
 	if p.isKeyColumn(i) && !p.table.IsMirror() {
 		return p.findKeyProblem(i)
 	}
 	if p.columns[i].Merge.Computes() {
 		return p.findMergeProblem(i)
 	}
-	return "", false
+	return ""
 }
 
 // findKeyProblem explains why key column i could match the wrong row. An integer column, for example,
 // may convert the text key 7up to 7.
-func (p *plan) findKeyProblem(i int) (problem string, found bool) {
+func (p *plan) findKeyProblem(i int) string {
 	if !p.findAmbiguity(i).converts {
-		return "", false
+		return ""
 	}
 	if p.codecs[i].enforced.family == integerFamily {
-		return "so a text key could match the wrong row: map the key as int64", true
+		return "so a text key could match the wrong row: map the key as int64"
 	}
 	const format = "so a key of type %s could match the wrong row: use the column's type in the mapping"
-	return fmt.Sprintf(format, p.columns[i].Type), true
+	return fmt.Sprintf(format, p.columns[i].Type)
 }
 
 // findMergeProblem explains why the type of column i is unsuitable for its merge.
-func (p *plan) findMergeProblem(i int) (problem string, found bool) {
+func (p *plan) findMergeProblem(i int) string {
 	merge := p.columns[i].Merge
 	codec := &p.codecs[i]
 	if codec.roundsSums && merge.Accumulates() {
 		const format = "which would round the sums of merge: %s; " +
 			"change it to an exact type, or map it as float64 to accept rounding"
-		return fmt.Sprintf(format, merge), true
+		return fmt.Sprintf(format, merge)
 	}
 	if codec.enforced.family == unenforcedFamily {
-		return "", false
+		return ""
 	}
 
 	mergesNumbers := p.columns[i].Type.Kind.IsNumber()
 	if mergesNumbers && !codec.enforced.isNumber() {
 		const format = "but merge: %s requires a numeric column: change its type, or use sql"
-		return fmt.Sprintf(format, merge), true
+		return fmt.Sprintf(format, merge)
 	}
 	if !mergesNumbers && !codec.enforced.hasDate() {
 		const format = "but merge: %s requires a date or timestamp column: change its type, or use sql"
-		return fmt.Sprintf(format, merge), true
+		return fmt.Sprintf(format, merge)
 	}
-	return "", false
+	return ""
 }
 
 // An ambiguity explains why a key column can treat different keys as equal. The zero value means that it can't.
@@ -294,26 +295,21 @@ func warnOfAmbiguousKeys(losses *warnings, p *plan) {
 
 // describeLoss describes the precision that column i loses, or returns "".
 func (p *plan) describeLoss(i int) string {
-	if loss, found := p.describeTimeLoss(i); found {
-		return loss
-	}
-	if loss, found := p.describeNumberLoss(i); found {
-		return loss
-	}
-	return p.codecs[i].loss // a warning that is specific to this database, if any
+	ofDatabase := p.codecs[i].loss // a warning that is specific to this database, if any
+	return cmp.Or(p.describeTimeLoss(i), p.describeNumberLoss(i), ofDatabase)
 }
 
-func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
+func (p *plan) describeTimeLoss(i int) string {
 	kind := p.columns[i].Type.Kind
 	codec := &p.codecs[i]
 
 	// The column rounds times to a multiple of resolution, which is set only for timestamps in the primary key.
 	if codec.resolution > time.Microsecond {
 		const format = "stores times with a resolution of %s: a key with a more precise time is parked"
-		return fmt.Sprintf(format, codec.resolution), true
+		return fmt.Sprintf(format, codec.resolution)
 	}
 	if kind == value.Timestamp && codec.enforced.family == dateFamily {
-		return "drops the time of day: change it to a timestamp type", true
+		return "drops the time of day: change it to a timestamp type"
 	}
 
 	// Fractions of a second matter in a primary key, where 10:00:00.1 and 10:00:00.2 would share a row. They also
@@ -323,9 +319,9 @@ func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
 	mayBeTime := kind == value.Timestamp || kind == value.Text
 	if mayBeTime && needsFractions && dropsMicroseconds(codec.enforced) {
 		const format = "truncates or rounds seconds to %d decimal places: increase its precision to 6"
-		return fmt.Sprintf(format, codec.enforced.size), true
+		return fmt.Sprintf(format, codec.enforced.size)
 	}
-	return "", false
+	return ""
 }
 
 // dropsMicroseconds reports whether a type has seconds with too few decimal places, such as datetime(3).
@@ -336,7 +332,7 @@ func dropsMicroseconds(typ sqlType) bool {
 
 // describeNumberLoss describes what happens to a number that is too precise for column i: either the worker parks it,
 // or the database rounds it.
-func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
+func (p *plan) describeNumberLoss(i int) string {
 	mappedType := p.columns[i].Type
 	codec := &p.codecs[i]
 	columnDigits := codec.enforced.fixedPoint() // the 10 and 2 of decimal(10,2)
@@ -347,12 +343,12 @@ func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 	case forbiddenRounding.inJSON:
 		// For example, a 30-digit number in MySQL's json.
 		return "stores about 15 digits of numbers other than 64-bit integers: " +
-			"a key with a more precise value is parked", true
+			"a key with a more precise value is parked"
 
 	case forbiddenRounding.isFixedPoint():
 		// For example, 1.005 in decimal(10,2), mapped as decimal(10,3) or as float64 with merge: add.
 		const format = "stores at most %d decimal places: a key with a more precise value is parked; %s"
-		return fmt.Sprintf(format, columnDigits.scale, columnDigits.hint()), true
+		return fmt.Sprintf(format, columnDigits.scale, columnDigits.hint())
 	}
 
 	// Any other number is written, and the database may round it.
@@ -360,14 +356,14 @@ func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 	case mappedType.Kind == value.Float64 && columnDigits.isFixedPoint():
 		// For example, 1.005 in decimal(10,2). It isn't parked, because floats are inexact anyway.
 		const format = "rounds numbers to %d decimal places: increase its scale, or use its type in the mapping"
-		return fmt.Sprintf(format, columnDigits.scale), true
+		return fmt.Sprintf(format, columnDigits.scale)
 
 	case codec.enforced.family == floatFamily && maxDigits(mappedType) > codec.enforced.capacity:
 		// For example, the int64 123456789 in MySQL's float.
 		const format = "stores only %d significant digits: change it to a more precise type"
-		return fmt.Sprintf(format, codec.enforced.capacity), true
+		return fmt.Sprintf(format, codec.enforced.capacity)
 	}
-	return "", false
+	return ""
 }
 
 // describeMisreading warns about types that parse text as a date by their own rules, which may ignore a UTC

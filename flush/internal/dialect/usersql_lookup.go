@@ -89,7 +89,7 @@ func (s *Statements) readRowKey(ctx context.Context, q Queryer) (*RowKey, error)
 	if err := server.readColumns(ctx, q, info); err != nil || !info.exists() || info.isView() {
 		return nil, err
 	}
-	if err := info.readIndexes(ctx, q); err != nil {
+	if err := server.readIndexes(ctx, q, info); err != nil {
 		return nil, err
 	}
 	for _, e := range update.Equalities {

@@ -99,14 +99,10 @@ func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows
 	if err != nil && (w.isUnretryable(err) || ctx.Err() != nil) {
 		return false, err
 	}
-	return false, w.requestRepeat()
-}
 
-// requestRepeat returns ErrRepeat, which asks the caller to run the transaction again.
-func (w *writer) requestRepeat() error {
 	// Assume that a mix of new and existing rows caused the failure, so that the next attempt allows for both.
 	w.plan.lastBatchMixed.Store(true)
-	return ErrRepeat
+	return false, ErrRepeat
 }
 
 // chooseFastPath returns the fast path that is safe for the table and likely to succeed, if there is one.

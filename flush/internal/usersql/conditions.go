@@ -128,7 +128,7 @@ func countParams(tokens []Token) (count int) {
 // parseUpdate returns the filter of an UPDATE, or nil. It omits the columns that the statement assigns, because
 // such an update changes which rows the next entry finds.
 func (s *Statement) parseUpdate() *Filter {
-	_, start, end := s.findSetClause()
+	start, end := s.findSetClause()
 	if !s.At(0).Is("UPDATE") || start < 0 {
 		return nil
 	}

@@ -74,7 +74,7 @@ func (use *TableUse) add(s *Statement) {
 		}
 	}
 
-	if _, start, end := s.findSetClause(); start >= 0 && s.At(s.Verb).Is("INSERT") {
+	if start, end := s.findSetClause(); start >= 0 && s.At(s.Verb).Is("INSERT") {
 		assignments := Statement{Tokens: s.Tokens[start:end]}
 		use.Accumulates = use.Accumulates || assignments.Has("+", "-", "GREATEST", "LEAST", "MAX", "MIN")
 	}

@@ -27,21 +27,18 @@ func (s *Statement) UpdatedTables() (names []string) {
 	return names
 }
 
-// findSetClause returns the table that the statement updates, and the token range of its assignments. start is -1 if
-// there are none.
-func (s *Statement) findSetClause() (table TableName, start, end int) {
+// findSetClause returns the token range of the statement's assignments. start is -1 if there are none.
+func (s *Statement) findSetClause() (start, end int) {
 	isUpdate := s.At(s.Verb).Is("UPDATE")
 	start = -1
 	for i := s.Verb; i < len(s.Tokens); i++ {
 		switch t := s.Tokens[i]; {
 		case t.Depth > 0:
-		case t.Is("INTO"), isUpdate && i == s.Verb:
-			table = s.QualifiedName(i + 1)
 		case t.Is("SET") && (isUpdate || s.At(i-2).Is("DO")), t.Is("UPDATE") && s.At(i-1).Is("KEY"):
 			start = i + 1
 		case start >= 0 && t.Is("FROM", "WHERE", "ORDER", "LIMIT", "RETURNING"):
-			return table, start, i
+			return start, i
 		}
 	}
-	return table, start, len(s.Tokens)
+	return start, len(s.Tokens)
 }
