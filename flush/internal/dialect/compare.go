@@ -123,14 +123,7 @@ func (p *plan) withoutKeysOf(rows, others [][]any) [][]any {
 	for _, row := range others {
 		excluded[p.encodeKey(row)] = true
 	}
-
-	kept := make([][]any, 0, len(rows))
-	for _, row := range rows {
-		if !excluded[p.encodeKey(row)] {
-			kept = append(kept, row)
-		}
-	}
-	return kept
+	return lists.Filter(rows, func(row []any) bool { return !excluded[p.encodeKey(row)] })
 }
 
 // encodeKey returns a string that uniquely identifies a row's key.

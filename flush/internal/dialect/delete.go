@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // Rows are deleted for two reasons. If the set tags:7 is deleted in Redis, deletePKPrefixes removes all rows of
@@ -137,12 +139,7 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 		return nil, err
 	}
 	notFound := splitByStored(wanted, stored).missing
-	untouchedButWanted := stored[:0]
-	for _, row := range stored {
-		if row != nil && !w.hasVersion(row) {
-			untouchedButWanted = append(untouchedButWanted, row)
-		}
-	}
+	untouchedButWanted := slices.DeleteFunc(keepFoundRows(stored), w.hasVersion)
 	surplus := w.plan.withoutKeysOf(untouched, untouchedButWanted)
 
 	// A wanted row that wasn't found may be among the surplus, under a key that a trigger has reformatted.
@@ -191,13 +188,7 @@ func (w *writer) findJustWritten(ctx context.Context, keys [][]any) ([][]any, er
 	if err != nil {
 		return nil, err
 	}
-	written := stored[:0]
-	for _, row := range stored {
-		if row != nil && w.hasVersion(row) {
-			written = append(written, row)
-		}
-	}
-	return written, nil
+	return lists.Filter(keepFoundRows(stored), w.hasVersion), nil
 }
 
 // keepFoundRows removes, in place, the nil elements with which findRows reports keys that have no row.

@@ -231,13 +231,10 @@ func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.St
 
 // hasUTCParam reports whether stmt takes a timestamp for which the mapping names no other time zone.
 func (b *mysqlBinding) hasUTCParam(stmt *usersql.Statement) bool {
-	for _, i := range stmt.Params {
+	return slices.ContainsFunc(stmt.Params, func(i int) bool {
 		param := &b.user.params[i]
-		if param.Type.Kind == value.Timestamp && param.StoredIn == nil {
-			return true
-		}
-	}
-	return false
+		return param.Type.Kind == value.Timestamp && param.StoredIn == nil
+	})
 }
 
 // findSessionZoneUse describes a function or column in stmt that interprets times in the session's zone, or returns

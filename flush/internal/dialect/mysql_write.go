@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -54,12 +55,9 @@ func (mysql) castForMerge(p *plan, i int, newValue string) string {
 // correct. An UPDATE reports fewer affected rows than were sent, so the writer falls back to a lookup. A column
 // without a merge always needs the lookup, which ensures that the last value wins.
 func (mysql) adjustStrategy(p *plan) {
-	for _, column := range p.table.Columns {
-		if !column.hasMerge() {
-			return
-		}
+	if lists.Every(p.table.Columns, func(c Column) bool { return c.hasMerge() }) {
+		p.needsLookup = false
 	}
-	p.needsLookup = false
 }
 
 func (s mysql) deleteSQL(p *plan, width, pkPrefixes int, excludesVersion bool) string {

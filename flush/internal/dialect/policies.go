@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A policy is a row-level security policy that applies to this user.
@@ -82,12 +84,9 @@ type securedTable struct {
 
 // allows reports whether each of the commands has a policy. A command without one finds no row.
 func (t securedTable) allows(commands ...string) bool {
-	for _, command := range commands {
-		if !slices.ContainsFunc(t.policies, func(p policy) bool { return p.admits(command) }) {
-			return false
-		}
-	}
-	return true
+	return lists.Every(commands, func(command string) bool {
+		return slices.ContainsFunc(t.policies, func(p policy) bool { return p.admits(command) })
+	})
 }
 
 // isOpenFor reports whether a policy for the command was evidently written with this user in mind. If the command then

@@ -188,12 +188,7 @@ func (p *plan) mergeChangesRow(row, stored []any) bool {
 // hasAbsent reports whether any row has an absent value.
 func (p *plan) hasAbsent(rows [][]any) bool {
 	keyWidth := len(p.table.Key)
-	for _, row := range rows {
-		if slices.ContainsFunc(row[keyWidth:], isAbsent) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(rows, func(row []any) bool { return slices.ContainsFunc(row[keyWidth:], isAbsent) })
 }
 
 // fillAbsent prepares rows for an INSERT. An absent value stays absent if its column has a default. Otherwise it

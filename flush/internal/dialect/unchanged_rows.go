@@ -25,12 +25,7 @@ func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	}
 
 	zeros := p.zeroDeltas()
-	for _, row := range rows {
-		if !hasNonzeroDelta(row, zeros) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(rows, func(row []any) bool { return !hasNonzeroDelta(row, zeros) })
 }
 
 // zeroDeltas returns a row that adds nothing. For (id, name, views), where views is a sum, it is (nil, nil, int64(0)).
