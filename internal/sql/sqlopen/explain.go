@@ -129,15 +129,11 @@ func IsDown(err error) bool {
 }
 
 func (d Database) reasonOfNetwork(err error) string {
-	var (
-		unknown  *net.DNSError
-		ofSystem syscall.Errno
-	)
 	text := err.Error()
 	switch {
 	case errors.Is(err, context.Canceled):
 		return "interrupted"
-	case errors.As(err, &unknown):
+	case errors.As(err, new(*net.DNSError)):
 		return "the hostname can't be resolved: check its spelling"
 	case rejectsTemporaryCertificate(err):
 		return "the server's certificate is not trusted, because MariaDB generates a new one at every start: " +
@@ -169,7 +165,7 @@ func (d Database) reasonOfNetwork(err error) string {
 			"if so, enable TLS on the server, or disable it in the URL"
 	case errors.Is(err, mysql.ErrNoTLS):
 		return "the server does not support TLS, but the URL requires it: enable TLS on the server, or disable it in the URL"
-	case errors.As(err, &ofSystem):
+	case errors.As(err, new(syscall.Errno)):
 		return "the server can't be reached"
 	}
 
@@ -179,15 +175,10 @@ func (d Database) reasonOfNetwork(err error) string {
 // rejectsTemporaryCertificate reports whether err is about the self-signed certificate that MariaDB 11.4 and later
 // generate if none is configured. It names no host and exists only in memory, so there is no CA file to verify it with.
 func rejectsTemporaryCertificate(err error) bool {
-	var (
-		certificate *x509.Certificate
-		wrongHost   x509.HostnameError
-		unknownCA   x509.UnknownAuthorityError
-	)
-	switch {
-	case errors.As(err, &wrongHost):
+	var certificate *x509.Certificate
+	if wrongHost, ok := errors.AsType[x509.HostnameError](err); ok {
 		certificate = wrongHost.Certificate
-	case errors.As(err, &unknownCA):
+	} else if unknownCA, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		certificate = unknownCA.Cert
 	}
 

@@ -105,15 +105,6 @@ func (d Database) Open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	db, kind, err := d.open(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-
-	return db, kind, nil
-}
-
-func (d Database) open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
 	switch d.kind {
 	case sqlfence.SQLite:
 		db, err := d.openSQLite(ctx)
@@ -137,7 +128,7 @@ func (d Database) Prepare() (*sql.DB, error) {
 	case sqlfence.Postgres:
 		return d.preparePostgres(d.server.postgres.initialFallbacks())
 	case sqlfence.MySQL, sqlfence.MariaDB:
-		return d.prepareMySQL(d.kind)
+		return d.mysqlPool(mysqlParams(d.kind, d.limits))
 	}
 
 	return nil, fmt.Errorf("%w: empty", ErrURL)
