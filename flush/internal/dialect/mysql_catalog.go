@@ -205,8 +205,7 @@ WHERE ` + mysqlIsTable + ` AND SEQ_IN_INDEX = 1 AND INDEX_TYPE = 'BTREE'` + high
 func (s mysql) isPartitioned(ctx context.Context, q Queryer, info *tableInfo) (found bool, err error) {
 	const text = "SELECT count(*) > 0 FROM information_schema.TABLES WHERE " + mysqlIsTable +
 		" AND CREATE_OPTIONS LIKE '%partitioned%'"
-	err = query(ctx, q, scanInto(&found), text, s.catalogArgs(info)...)
-	return found, err
+	return queryValue[bool](ctx, q, text, s.catalogArgs(info)...)
 }
 
 // checkTransactional rejects a table that doesn't use InnoDB, and a view, whose engine is NULL in the catalog.

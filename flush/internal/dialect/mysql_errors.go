@@ -185,14 +185,12 @@ func (mysql) findCause(ctx context.Context, q Queryer, err error, code string) s
 }
 
 // isReadOnly asks the server whether it is read-only. It returns false if the query fails.
-func isReadOnly(ctx context.Context, q Queryer) (readOnly bool) {
+func isReadOnly(ctx context.Context, q Queryer) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	const text = "SELECT @@global.read_only NOT IN ('0', 'OFF') OR @@global.innodb_read_only"
-	if err := query(ctx, q, scanInto(&readOnly), text); err != nil {
-		return false
-	}
-	return readOnly
+	readOnly, err := queryValue[bool](ctx, q, text)
+	return err == nil && readOnly
 }
 
 // explainRejection identifies the column that caused an error, and explains why it rejected its value.

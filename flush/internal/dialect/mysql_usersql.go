@@ -302,7 +302,6 @@ func (b *mysqlBinding) supportsBlocks() bool {
 func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	run := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
 	defer run.closePrepared()
-	sender := blockSender{binding: b, run: run}
 
 	// A row's arguments are those of all its statements.
 	rowArgs := make([][]any, len(rows))
@@ -316,13 +315,23 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 	maxRows := maxRowsPerBlock(limit, b.texts, len(rowArgs[0]))
 
 	unsent := rows
+	preparedRows := 0 // the number of rows in run's only prepared statement, which blocks of that size share
 	return forEachGroup(rowArgs, maxRows, limit.bytes, func(groupArgs [][]any) error {
 		group := unsent[:len(groupArgs)]
 		unsent = unsent[len(groupArgs):]
 		if len(group) == 1 {
 			return b.user.runTexts(ctx, tx, b.texts, group, b.encodeArgument)
 		}
-		return sender.send(ctx, groupArgs)
+
+		if len(group) != preparedRows {
+			run.closePrepared()
+			if err := run.prepare(ctx, b.buildBlock(ctx, len(group))); err != nil {
+				return err
+			}
+			preparedRows = len(group)
+		}
+		_, err := run.prepared[0].ExecContext(ctx, slices.Concat(groupArgs...)...)
+		return err
 	})
 }
 
@@ -332,26 +341,6 @@ func maxRowsPerBlock(limit capacity, texts []string, argumentsPerRow int) int {
 	byArguments := limit.rows(argumentsPerRow)
 	bySQLBytes := limit.bytes / len(strings.Join(texts, "; "))
 	return max(1, min(byStatements, byArguments, bySQLBytes))
-}
-
-// A blockSender executes blocks. Consecutive blocks with the same number of rows share a prepared statement.
-type blockSender struct {
-	binding      *mysqlBinding
-	run          *statementRun // its only prepared statement is the latest block
-	preparedRows int           // the number of rows in that block
-}
-
-func (s *blockSender) send(ctx context.Context, rowArgs [][]any) error {
-	if rows := len(rowArgs); rows != s.preparedRows {
-		s.run.closePrepared()
-		if err := s.run.prepare(ctx, s.binding.buildBlock(ctx, rows)); err != nil {
-			return err
-		}
-		s.preparedRows = rows
-	}
-
-	_, err := s.run.prepared[0].ExecContext(ctx, slices.Concat(rowArgs...)...)
-	return err
 }
 
 // buildBlock returns the SQL of a block for the given number of rows.

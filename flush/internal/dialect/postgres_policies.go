@@ -89,8 +89,7 @@ func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) er
 }
 
 func (postgres) maySwitchRole(ctx context.Context, q Queryer, calls, quotedName string) (maySwitch bool, err error) {
-	err = query(ctx, q, scanInto(&maySwitch), postgresRoleSwitchQuery, calls, quotedName)
-	return maySwitch, err
+	return queryValue[bool](ctx, q, postgresRoleSwitchQuery, calls, quotedName)
 }
 
 // searchRows runs in a savepoint. Rolling that back undoes the timeout, the row lock and any failure.

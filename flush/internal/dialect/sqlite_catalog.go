@@ -96,8 +96,7 @@ func (sqlite) isPartitioned(context.Context, Queryer, *tableInfo) (bool, error) 
 // readLocation identifies the database by its path, which stands in for the server, address and replication name that
 // SQLite lacks. former is the job's previous path, or "". If that file is gone, it counts as moved rather than copied.
 func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Location, error) {
-	var path string
-	err := query(ctx, q, scanInto(&path), "SELECT file FROM pragma_database_list WHERE name = 'main'")
+	path, err := queryValue[string](ctx, q, "SELECT file FROM pragma_database_list WHERE name = 'main'")
 	if err != nil {
 		return Location{}, err
 	}
