@@ -16,14 +16,13 @@ import (
 )
 
 // tryWait checks the permission for WAIT, if it is required. WAIT can't be tested from a script.
-func (t *Target) tryWait(ctx context.Context, f *Facts) error {
+func (t *Target) tryWait(ctx context.Context, f *Facts) {
 	if !slices.Contains(t.Required.Commands, "wait") {
-		return nil
+		return
 	}
 
 	err := t.Redis.Do(ctx, "WAIT", 0, 1).Err()
 	f.LacksWait = err != nil && script.Denied(err.Error())
-	return err
 }
 
 // checkFailover reports missing permissions and flags that preserve mutual exclusion during a failover.

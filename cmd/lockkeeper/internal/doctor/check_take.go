@@ -13,9 +13,9 @@ import (
 )
 
 // waitAsWorker tests waiting for replicas, using the worker's own code.
-func (t *Target) waitAsWorker(ctx context.Context, f *Facts) error {
+func (t *Target) waitAsWorker(ctx context.Context, f *Facts) {
 	if !t.Takes {
-		return nil
+		return
 	}
 
 	waitsFor, err := replication.CheckReplicas(ctx, t.Conn, t.Prefix+trialName(), t.Topology == cli.Sentinel)
@@ -26,7 +26,6 @@ func (t *Target) waitAsWorker(ctx context.Context, f *Facts) error {
 	}
 
 	f.WaitErr = err
-	return err
 }
 
 // checkTake reports anything that prevents take mappings from writing each entry exactly once.

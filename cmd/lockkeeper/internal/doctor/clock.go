@@ -9,7 +9,7 @@ import (
 )
 
 // latency measures the round-trip time of scripts and pings, and the server's clock offset.
-func (t *Target) latency(ctx context.Context, f *Facts) error {
+func (t *Target) latency(ctx context.Context, f *Facts) {
 	var took []time.Duration
 	f.Clock, took = measureClock(ctx, 50, func(ctx context.Context) (time.Time, error) {
 		reply, err := t.Node.Eval(ctx, "return redis.call('TIME')", t.scriptKeys, nil)
@@ -22,8 +22,6 @@ func (t *Target) latency(ctx context.Context, f *Facts) error {
 	if len(took) > 0 {
 		f.Latency = Latency{N: len(took), Median: median(took), Max: slices.Max(took), Ping: t.ping(ctx)}
 	}
-
-	return nil
 }
 
 // ping returns the median round-trip time of PING, or 0 on error.

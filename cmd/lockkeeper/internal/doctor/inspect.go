@@ -84,22 +84,15 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 		Flush:    t.Flush,
 		Takes:    t.Takes,
 	}
-	err := t.withTimeout(ctx, func(ctx context.Context) (err error) {
-		t.scriptKeys, err = t.findScriptKeys(ctx, t.Node)
-		return err
-	})
+	keysCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	keys, err := t.findScriptKeys(keysCtx, t.Node)
 	if isFatal(err) {
 		return nil, err
 	}
+	t.scriptKeys = keys
 
-	_ = t.withTimeout(ctx, func(ctx context.Context) error { // on error, f.Info stays nil
-		text, err := t.Redis.Info(ctx).Result()
-		if err == nil {
-			f.Info = flushstate.ParseInfo(text)
-		}
-
-		return err
-	})
+	f.collect(ctx, t.info)
 	if f.Info.isSentinel() {
 		return f, nil
 	}
@@ -107,11 +100,11 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 	inspectCtx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	for _, collect := range []func(context.Context, *Facts) error{
+	for _, read := range []collector{
 		t.network, t.config, t.cluster, t.latency, t.slowest, t.permissions, t.tryAsking, t.channelACLs,
 		t.tryWait, t.keys, t.replicas, t.findShards, t.hiddenInfo, t.waitAsWorker,
 	} {
-		_ = t.withTimeout(inspectCtx, func(ctx context.Context) error { return collect(ctx, f) })
+		f.collect(inspectCtx, read)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -136,36 +129,42 @@ func (t *Target) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys
 }
 
 // findShards detects a proxy that shards keys across several servers.
-func (t *Target) findShards(ctx context.Context, f *Facts) error {
+func (t *Target) findShards(ctx context.Context, f *Facts) {
 	if t.Topology != cli.OneServer {
-		return nil
+		return
 	}
 
-	spread, err := script.FindSpread(ctx, t.Conn, t.Prefix)
+	spread, _ := script.FindSpread(ctx, t.Conn, t.Prefix)
 	f.IsSharded = spread == script.OnSeveralServers
-	return err
 }
 
 // hiddenInfo reads INFO from a script, as a flush worker does, and records what the worker couldn't detect.
-func (t *Target) hiddenInfo(ctx context.Context, f *Facts) error {
+func (t *Target) hiddenInfo(ctx context.Context, f *Facts) {
 	if !t.Flush {
-		return nil
+		return
 	}
 
-	reply, err := t.Node.Eval(ctx, infoScript, t.scriptKeys, flushstate.ServerSections)
+	reply, _ := t.Node.Eval(ctx, infoScript, t.scriptKeys, flushstate.ServerSections)
 	if text, isText := reply.(string); isText {
 		f.Unseen = flushstate.ParseServer(text, time.Now().UnixMicro()).Unseen()
 	}
-
-	return err
 }
 
-// withTimeout calls request with a context that expires after requestTimeout.
-func (t *Target) withTimeout(ctx context.Context, request func(context.Context) error) error {
+// A collector adds to a server's facts. Those that it can't read stay unknown.
+type collector func(context.Context, *Facts)
+
+// collect calls read with a context that expires after requestTimeout.
+func (f *Facts) collect(ctx context.Context, read collector) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	read(ctx, f)
+}
 
-	return request(ctx)
+func (t *Target) info(ctx context.Context, f *Facts) {
+	text, err := t.Redis.Info(ctx).Result()
+	if err == nil {
+		f.Info = flushstate.ParseInfo(text)
+	}
 }
 
 // isFatal reports whether err means that the server is unresponsive or rejects all requests.
@@ -179,7 +178,7 @@ func isFatal(err error) bool {
 		script.NeedsLogin(reply.Message) || script.HasTooManyClients(reply.Message)
 }
 
-func (t *Target) network(ctx context.Context, f *Facts) error {
+func (t *Target) network(ctx context.Context, f *Facts) {
 	o := t.Server
 	f.Network = Network{
 		Local:       o.Network == "unix",
@@ -189,20 +188,18 @@ func (t *Target) network(ctx context.Context, f *Facts) error {
 	}
 	host, _, err := net.SplitHostPort(o.Addr)
 	if err != nil || f.Network.Local {
-		return err
+		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 
-	addresses, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	addresses, _ := net.DefaultResolver.LookupIPAddr(ctx, host)
 	f.Network.Local = len(addresses) > 0
 	for _, a := range addresses {
 		f.Network.Local = f.Network.Local && a.IP.IsLoopback()
 		f.Network.Public = f.Network.Public || isPublic(a.IP)
 	}
-
-	return err
 }
 
 // isPublic reports whether an address may be reachable from the internet.
@@ -213,13 +210,13 @@ func isPublic(ip net.IP) bool {
 
 // config reads the settings. Before Redis 7, CONFIG GET takes only one name. None of the settings is a
 // password.
-func (t *Target) config(ctx context.Context, f *Facts) error {
+func (t *Target) config(ctx context.Context, f *Facts) {
 	pipe := t.Redis.Pipeline()
 	for _, name := range settings {
 		pipe.ConfigGet(ctx, name)
 	}
 
-	replies, err := pipe.Exec(ctx)
+	replies, _ := pipe.Exec(ctx) // each reply has its own error
 	found := make(map[string]string)
 	for _, reply := range replies {
 		if one, ok := reply.(*redis.MapStringStringCmd); ok && one.Err() == nil {
@@ -234,22 +231,20 @@ func (t *Target) config(ctx context.Context, f *Facts) error {
 	// CONFIG SET without arguments is harmless. If the command exists, it fails with an arity or permission error.
 	set := t.Redis.Do(ctx, "CONFIG", "SET").Err()
 	f.Managed = set != nil && !script.Denied(set.Error()) && !strings.Contains(set.Error(), "wrong number of arguments")
-	return err
 }
 
-func (t *Target) cluster(ctx context.Context, f *Facts) error {
+func (t *Target) cluster(ctx context.Context, f *Facts) {
 	if f.Info["cluster_enabled"] != "1" {
-		return nil
+		return
 	}
 
-	text, err := t.Redis.ClusterInfo(ctx).Result()
+	text, _ := t.Redis.ClusterInfo(ctx).Result()
 	f.Cluster = flushstate.ParseInfo(text)
-	return err
 }
 
 // slowest finds the slowest command of the last 24 hours, as far as the slow log covers them.
-func (t *Target) slowest(ctx context.Context, f *Facts) error {
-	entries, err := t.Redis.SlowLogGet(ctx, 128).Result()
+func (t *Target) slowest(ctx context.Context, f *Facts) {
+	entries, _ := t.Redis.SlowLogGet(ctx, 128).Result()
 	now := time.Now().Add(f.Clock.Ahead)
 	for _, entry := range entries {
 		ago := max(0, now.Sub(entry.Time)).Truncate(time.Second)
@@ -257,13 +252,11 @@ func (t *Target) slowest(ctx context.Context, f *Facts) error {
 			f.Slowest = SlowCommand{strings.ToUpper(entry.Args[0]), entry.Duration, ago} // the arguments may be secret
 		}
 	}
-
-	return err
 }
 
 // permissions finds missing permissions and commands. They stay unknown if the server is unresponsive or returns a
 // transient error.
-func (t *Target) permissions(ctx context.Context, f *Facts) error {
+func (t *Target) permissions(ctx context.Context, f *Facts) {
 	lack, err := acl.Missing(ctx, t.Conn, t.Required, trialName())
 	var reply *lockkeeper.ReplyError
 	wasRejected := errors.As(err, &reply) && !reply.Transient()
@@ -273,21 +266,18 @@ func (t *Target) permissions(ctx context.Context, f *Facts) error {
 		Unsupported: lack.Unsupported,
 		Err:         err,
 	}
-	return err
 }
 
 // tryAsking checks the permission for ASKING, which a cluster client sends by itself to follow a slot migration.
-func (t *Target) tryAsking(ctx context.Context, f *Facts) error {
+func (t *Target) tryAsking(ctx context.Context, f *Facts) {
 	if !slices.Contains(t.Required.Commands, "asking") {
-		return nil
+		return
 	}
 
 	err := t.Redis.Do(ctx, "ASKING").Err()
 	if err != nil && script.Denied(err.Error()) {
 		f.Permissions.Missing = append(f.Permissions.Missing, "+asking")
 	}
-
-	return err
 }
 
 // trialName returns a random name for test keys and channels.
@@ -296,19 +286,18 @@ func trialName() string { return "doctor:" + strings.ToLower(rand.Text()[:10]) }
 // channelACLs detects whether the server supports channel permissions, which Redis 6.2 added. If INFO doesn't give the
 // version, it tries HELLO without arguments, which was added in the same release:
 // https://redis.io/docs/latest/commands/hello/
-func (t *Target) channelACLs(ctx context.Context, f *Facts) error {
+func (t *Target) channelACLs(ctx context.Context, f *Facts) {
 	if f.Info["redis_version"] != "" {
 		f.NoChannelACLs = strings.HasPrefix(f.Info["redis_version"], "6.0.")
-		return nil
+		return
 	}
 
 	err := t.Redis.Do(ctx, "HELLO").Err()
 	f.NoChannelACLs = err != nil && strings.Contains(err.Error(), "wrong number of arguments")
-	return err
 }
 
 // replicas lists the replicas and measures their clocks, using the primary's credentials.
-func (t *Target) replicas(ctx context.Context, f *Facts) error {
+func (t *Target) replicas(ctx context.Context, f *Facts) {
 	f.Replicas = f.Info.replicas()
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
@@ -328,8 +317,6 @@ func (t *Target) replicas(ctx context.Context, f *Facts) error {
 			r.Clock, _ = measureClock(ctx, 10, serverTime)
 		})
 	}
-
-	return nil
 }
 
 // inspectAll inspects every primary and queries the Sentinels. t holds the settings common to all servers.

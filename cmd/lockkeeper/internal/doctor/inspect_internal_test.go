@@ -116,7 +116,7 @@ func TestInspectCollectsFacts(t *testing.T) {
 
 	// Measure the replica again on a fake clock, so that a busy host can't cause a timeout.
 	synctest.Test(t, func(t *testing.T) {
-		_ = (&Target{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
+		(&Target{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
 	})
 
 	require.Len(t, f.Replicas, 1)

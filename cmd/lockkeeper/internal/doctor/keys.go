@@ -35,7 +35,7 @@ func (s *keyScan) batches(all []string) iter.Seq[[]string] {
 
 // keys scans the server for up to maxScanTime and inspects Lockkeeper's keys. It uses small pages to avoid blocking
 // other clients.
-func (t *Target) keys(ctx context.Context, f *Facts) error {
+func (t *Target) keys(ctx context.Context, f *Facts) {
 	w := &keyScan{prefix: t.Prefix, now: time.Now().Add(f.Clock.Ahead), found: &f.Keys, cluster: f.Info["cluster_enabled"] == "1"}
 	f.Keys.Total = f.Info.keys()
 	begun := time.Now()
@@ -43,12 +43,12 @@ func (t *Target) keys(ctx context.Context, f *Facts) error {
 		const page = 500 // SCAN's COUNT
 		keys, next, err := t.Redis.Scan(ctx, cursor, "*"+script.EscapeGlob(t.Prefix)+"*", page).Result()
 		if err != nil {
-			return err
+			return
 		}
 
 		f.Keys.Seen += page
 		if err := w.inspect(ctx, t.Node, keys); err != nil {
-			return err
+			return
 		}
 
 		if cursor = next; cursor == 0 || time.Since(begun) > maxScanTime {
@@ -58,7 +58,12 @@ func (t *Target) keys(ctx context.Context, f *Facts) error {
 
 	f.Keys.Known = true
 	f.Keys.Seen = min(f.Keys.Seen, f.Keys.Total)
-	return w.checkJobs(ctx, t.Node)
+
+	for jobs := range w.batches(w.jobs[:min(len(w.jobs), 100)]) {
+		if err := w.findUnattendedJobs(ctx, t.Node, jobs); err != nil {
+			return
+		}
+	}
 }
 
 // inspect reads the type, value and TTL of the keys that belong to Lockkeeper. It skips canary keys, because there is
@@ -137,17 +142,7 @@ func (s *keyScan) recordFence(value string) {
 	}
 }
 
-// checkJobs finds flush jobs that have no worker.
-func (s *keyScan) checkJobs(ctx context.Context, conn lockkeeper.Conn) error {
-	for jobs := range s.batches(s.jobs[:min(len(s.jobs), 100)]) {
-		if err := s.findUnattendedJobs(ctx, conn, jobs); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
+// findUnattendedJobs records those of the flush jobs that have no worker.
 func (s *keyScan) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
 	var keys []string
 	for _, job := range jobs {
