@@ -18,7 +18,6 @@ type SentinelView struct {
 	Err       error  // set if the Sentinel is unresponsive or rejects the query
 	Primary   string // address
 	Others    int    // number of other Sentinels that it knows
-	Quorum    int    // number of Sentinels that must agree that the primary is down
 	DownAfter time.Duration
 	NoQuorum  error // why a failover is currently impossible, or nil
 

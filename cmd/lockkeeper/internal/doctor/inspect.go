@@ -24,20 +24,11 @@ import (
 
 // A Target is a server to inspect.
 type Target struct {
-	Redis    *redis.Client
-	Server   *redis.Options  // options for direct connections; defaults to Redis.Options()
-	Conn     lockkeeper.Conn // to the server, or to all nodes of its cluster
-	Node     lockkeeper.Conn // to this cluster node only; defaults to Conn
-	Topology cli.Topology
-	Address  string        // as shown in the report
-	Prefix   string        // Lockkeeper's key prefix
-	TTL      time.Duration // lock TTL
-	Required acl.Requirements
-	Flush    bool
-	Takes    bool // the flush job has take mappings
-	Locks    cli.LockFlags
-	TTLGiven bool
-	HasFile  bool
+	Redis  *redis.Client
+	Server *redis.Options  // options for direct connections; defaults to Redis.Options()
+	Conn   lockkeeper.Conn // to the server, or to all nodes of its cluster
+	Node   lockkeeper.Conn // to this cluster node only; defaults to Conn
+	Setup
 
 	scriptKeys []string // see findScriptKeys
 }
@@ -70,19 +61,10 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 	}
 
 	f := &Facts{
-		At:       time.Now().UTC().Truncate(time.Second),
-		Address:  t.Address,
-		Server:   t.Server.Addr,
-		Topology: t.Topology,
-		User:     cmp.Or(t.Server.Username, "default"),
-		Required: t.Required,
-		Prefix:   t.Prefix,
-		Locks:    t.Locks,
-		TTL:      t.TTL,
-		TTLGiven: t.TTLGiven,
-		HasFile:  t.HasFile,
-		Flush:    t.Flush,
-		Takes:    t.Takes,
+		Setup:  t.Setup,
+		At:     time.Now().UTC().Truncate(time.Second),
+		Server: t.Server.Addr,
+		User:   cmp.Or(t.Server.Username, "default"),
 	}
 	keysCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -398,11 +380,9 @@ func querySentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 			}
 
 			others, _ := Info(state).number("num-other-sentinels")
-			quorum, _ := Info(state).number("quorum")
 			downAfter, _ := Info(state).number("down-after-milliseconds")
 			view.Primary = net.JoinHostPort(state["ip"], state["port"])
 			view.Others = int(others)
-			view.Quorum = int(quorum)
 			view.DownAfter = time.Duration(downAfter) * time.Millisecond
 			view.NoQuorum = c.CkQuorum(ctx, primary).Err()
 			return nil
