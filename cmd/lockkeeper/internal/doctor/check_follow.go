@@ -88,35 +88,24 @@ func checkFollow(f *Facts) []Finding {
 		}}
 	}
 
-	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
-	switch {
-	case script.Denied(w.Err.Error()):
-		return []Finding{{
-			Level:    Warning,
-			Code:     codeFollow,
-			What:     what,
-			Why:      why,
-			Fix:      "grant the permissions for keyspace notifications or client tracking on every server",
-			Commands: []string{acl.Grant(f.User, f.forServer(w.Required).Permissions())},
-		}}
-	case errors.Is(w.Err, flushstate.ErrNotificationsOff):
-		return []Finding{{
-			Level:    Warning,
-			Code:     codeFollow,
-			What:     what,
-			Why:      why,
-			Fix:      "enable keyspace notifications, if the server supports them" + keepClasses,
-			Commands: f.enableNotifications(),
-		}}
-	}
-
-	return []Finding{{
+	finding := Finding{
 		Level: Warning,
 		Code:  codeFollow,
-		What:  what,
+		What:  "change capture is unavailable, so a worker would scan: " + oneLine(w.Err),
 		Why:   why,
-		Fix:   "remove follow from the mapping, and choose a scan interval that keeps the load low",
-	}}
+	}
+	switch {
+	case script.Denied(w.Err.Error()):
+		finding.Fix = "grant the permissions for keyspace notifications or client tracking on every server"
+		finding.Commands = []string{acl.Grant(f.User, f.forServer(w.Required).Permissions())}
+	case errors.Is(w.Err, flushstate.ErrNotificationsOff):
+		finding.Fix = "enable keyspace notifications, if the server supports them" + keepClasses
+		finding.Commands = f.enableNotifications()
+	default:
+		finding.Fix = "remove follow from the mapping, and choose a scan interval that keeps the load low"
+	}
+
+	return []Finding{finding}
 }
 
 // enableNotifications returns the command that adds the missing notification classes, if the current ones are known.

@@ -184,46 +184,30 @@ func checkLock(f *Facts) []Finding {
 		return pass("acquired, renewed and released a test lock")
 	}
 
-	what := "could not " + t.Step + " a test lock: " + oneLine(t.Err)
-	const why = "your locks, schedules and flush jobs would fail in the same way"
+	finding := Finding{
+		Level: Serious,
+		What:  "could not " + t.Step + " a test lock: " + oneLine(t.Err),
+		Why:   "your locks, schedules and flush jobs would fail in the same way",
+	}
 	switch {
 	case errors.As(t.Err, new(*replication.TooFewError)):
-		return []Finding{{
-			Level: Serious,
-			What:  what,
-			Why:   "with this value of --" + cli.ReplicasFlag + ", locks can't be acquired",
-			Fix:   "bring the replicas back online, or lower the value",
-		}}
+		finding.Why = "with this value of --" + cli.ReplicasFlag + ", locks can't be acquired"
+		finding.Fix = "bring the replicas back online, or lower the value"
 	case f.lacksWaitForReplicas():
-		return []Finding{{
-			Level:    Serious,
-			What:     what,
-			Why:      "with --" + cli.ReplicasFlag + ", locks can't be acquired",
-			Fix:      "allow WAIT on every server, or remove the flag",
-			Commands: []string{acl.Grant(f.User, []string{"+wait"})},
-		}}
+		finding.Why = "with --" + cli.ReplicasFlag + ", locks can't be acquired"
+		finding.Fix = "allow WAIT on every server, or remove the flag"
+		finding.Commands = []string{acl.Grant(f.User, []string{"+wait"})}
 	case t.isRejected() && f.Locks.Replicas > 0 && script.LacksCommand(script.ErrorText(t.Err)):
-		return []Finding{{
-			Level: Serious,
-			What:  what,
-			Why:   why,
-			Fix:   "if the missing command is WAIT, remove the --" + cli.ReplicasFlag + " flag",
-		}}
+		finding.Fix = "if the missing command is WAIT, remove the --" + cli.ReplicasFlag + " flag"
 	case t.isRejected():
-		return []Finding{{
-			Level: Serious,
-			What:  what,
-			Why:   why,
-			Fix: "resolve the error that the server reported; " +
-				"if it is a restriction of your managed service, Lockkeeper can't run there",
-		}}
+		finding.Fix = "resolve the error that the server reported; " +
+			"if it is a restriction of your managed service, Lockkeeper can't run there"
+	default:
+		finding.Level = Warning
+		finding.Code = codeLock
+		finding.Why += ", unless the error was transient"
+		finding.Fix = "review the other findings, then run doctor again"
 	}
 
-	return []Finding{{
-		Level: Warning,
-		Code:  codeLock,
-		What:  what,
-		Why:   why + ", unless the error was transient",
-		Fix:   "review the other findings, then run doctor again",
-	}}
+	return []Finding{finding}
 }

@@ -51,16 +51,6 @@ var impacts = []impact{
 	{drawback: acl.NoList, code: codeNoScan},
 }
 
-func (i impact) breaksLocks() bool { return i.drawback == "" }
-
-func (i impact) level() Level {
-	if i.breaksLocks() {
-		return Serious
-	}
-
-	return Warning
-}
-
 // withImpact returns those of the missing permissions that have the given impact.
 func (f *Facts) withImpact(missing []string, i impact) []string {
 	var permissions []string
@@ -78,60 +68,59 @@ func (f *Facts) withImpact(missing []string, i impact) []string {
 	return permissions
 }
 
-// missingPermissions returns one finding for each impact of the missing permissions.
-func (f *Facts) missingPermissions() []Finding {
-	var findings []Finding
+// describeImpacts returns one finding for each impact of the missing permissions. describe assumes that locks don't
+// work without the permissions that it gets. If they do work, its finding becomes a warning about the drawback.
+func (f *Facts) describeImpacts(missing []string, describe func(permissions []string) Finding) (findings []Finding) {
 	for _, impact := range impacts {
-		permissions := f.withImpact(f.Permissions.Missing, impact)
+		permissions := f.withImpact(missing, impact)
 		if len(permissions) == 0 {
 			continue
 		}
 
-		why := "locks work, but " + impact.drawback
-		if impact.breaksLocks() {
-			why = "operations that require these permissions fail (NOPERM)"
-			if slices.Contains(permissions, "+eval") {
-				why += "; other permissions can't be checked without +eval"
-			}
+		finding := describe(permissions)
+		if impact.drawback != "" {
+			finding.Level = Warning
+			finding.Code = impact.code
+			finding.Why = "locks work, but " + impact.drawback
 		}
-
-		findings = append(findings, Finding{
-			Level:    impact.level(),
-			Code:     impact.code,
-			What:     fmt.Sprintf("user %s lacks %s", f.User, strings.Join(permissions, " ")),
-			Why:      why,
-			Commands: []string{acl.Grant(f.User, permissions)},
-		})
+		findings = append(findings, finding)
 	}
 
 	return findings
 }
 
-// missingCommands is like missingPermissions, for commands that are disabled or renamed.
-func (f *Facts) missingCommands() []Finding {
-	var findings []Finding
-	for _, impact := range impacts {
-		permissions := f.withImpact(f.Permissions.Unsupported, impact)
-		if len(permissions) == 0 {
-			continue
+// missingPermissions reports the permissions that the ACL denies.
+func (f *Facts) missingPermissions() []Finding {
+	return f.describeImpacts(f.Permissions.Missing, func(permissions []string) Finding {
+		why := "operations that require these permissions fail (NOPERM)"
+		if slices.Contains(permissions, "+eval") {
+			why += "; other permissions can't be checked without +eval"
 		}
 
-		why := "locks work, but " + impact.drawback
-		if impact.breaksLocks() {
-			why = "operations that use these commands fail (ERR unknown command)"
-			if slices.Contains(permissions, "+eval") {
-				why += "; other commands can't be checked without EVAL"
-			}
+		return Finding{
+			Level:    Serious,
+			What:     fmt.Sprintf("user %s lacks %s", f.User, strings.Join(permissions, " ")),
+			Why:      why,
+			Commands: []string{acl.Grant(f.User, permissions)},
+		}
+	})
+}
+
+// missingCommands is like missingPermissions, for commands that are disabled or renamed.
+func (f *Facts) missingCommands() []Finding {
+	findings := f.describeImpacts(f.Permissions.Unsupported, func(permissions []string) Finding {
+		why := "operations that use these commands fail (ERR unknown command)"
+		if slices.Contains(permissions, "+eval") {
+			why += "; other commands can't be checked without EVAL"
 		}
 
 		commands := strings.ToUpper(strings.ReplaceAll(strings.Join(permissions, ", "), "+", ""))
-		findings = append(findings, Finding{
-			Level: impact.level(),
-			Code:  impact.code,
+		return Finding{
+			Level: Serious,
 			What:  "this server does not provide " + commands + " (disabled, renamed, or not allowed in scripts)",
 			Why:   why,
-		})
-	}
+		}
+	})
 
 	if len(findings) > 0 {
 		findings[0].Fix = "a restart interrupts every application and loses unsaved data, so plan for that. " +

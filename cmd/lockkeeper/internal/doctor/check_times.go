@@ -41,7 +41,7 @@ func checkClock(f *Facts) []Finding {
 		})
 	}
 
-	if off := c.minOffset(); off.Abs() > time.Second && c.Stepped == 0 {
+	if c.minOffset() > time.Second && c.Stepped == 0 {
 		findings = append(findings, Finding{
 			Level: Warning,
 			Code:  codeClock,
@@ -56,7 +56,7 @@ func checkClock(f *Facts) []Finding {
 
 	for _, r := range f.Replicas {
 		to := r.Clock.relativeTo(c)
-		if !to.Known || to.minOffset().Abs() <= core.DefaultMargin(f.TTL) {
+		if !to.Known || to.minOffset() <= core.DefaultMargin(f.TTL) {
 			continue
 		}
 
@@ -130,19 +130,13 @@ const longStall = 100 * time.Millisecond
 // checkStalls reports slow commands and forks that blocked the server.
 func checkStalls(f *Facts) []Finding {
 	const why = "while Redis is blocked, it serves no other clients and locks can't be renewed"
-	level := func(took time.Duration) Level {
-		if took >= core.RenewTimeout(f.TTL) {
-			return Warning
-		}
-
-		return Note
-	}
+	timeout := core.RenewTimeout(f.TTL)
 	forked, known := f.Info.number("latest_fork_usec")
 	fork := time.Duration(forked) * time.Microsecond
 	var findings []Finding
 	if s := f.Slowest; s.Took >= longStall {
 		findings = append(findings, Finding{
-			Level: level(s.Took),
+			Level: warningIf(s.Took >= timeout),
 			Code:  codeSlowCommand,
 			What: fmt.Sprintf("a slow %s command took %s (%s ago)",
 				strings.ToUpper(s.Command), formatDuration(s.Took), formatDuration(s.Ago)),
@@ -155,7 +149,7 @@ func checkStalls(f *Facts) []Finding {
 
 	if fork >= longStall {
 		findings = append(findings, Finding{
-			Level: level(fork),
+			Level: warningIf(fork >= timeout),
 			Code:  codeSlowFork,
 			What:  "Redis was blocked for " + formatDuration(fork) + " the last time it forked to save its data",
 			Why:   why,

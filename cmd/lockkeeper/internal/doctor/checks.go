@@ -72,8 +72,7 @@ func checkCrontab(f *Facts) []Finding {
 
 // setting returns an integer setting, or false if it is unknown or not an integer.
 func (f *Facts) setting(name string) (int64, bool) {
-	n, err := strconv.ParseInt(f.Config[name], 10, 64)
-	return n, err == nil
+	return Info(f.Config).number(name)
 }
 
 // clusterNodeTimeout returns the cluster-node-timeout setting, or false if it is unknown.

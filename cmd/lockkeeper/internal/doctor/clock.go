@@ -114,18 +114,8 @@ func (b *bounds) clock() Clock {
 	return c
 }
 
-// minOffset returns the offset closest to zero within the measurement error. It is negative if the clock is behind, and
-// 0 if the clocks may agree.
-func (c Clock) minOffset() time.Duration {
-	switch {
-	case c.Ahead > c.Error:
-		return c.Ahead - c.Error
-	case -c.Ahead > c.Error:
-		return c.Ahead + c.Error
-	}
-
-	return 0
-}
+// minOffset returns how far the clocks are at least apart, given the measurement error. It is 0 if they may agree.
+func (c Clock) minOffset() time.Duration { return max(0, c.Ahead.Abs()-c.Error) }
 
 // relativeTo returns the offset of c from another server's clock.
 func (c Clock) relativeTo(other Clock) Clock {

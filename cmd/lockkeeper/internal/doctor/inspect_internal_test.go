@@ -77,7 +77,7 @@ func TestMeasureClockIsUnknownWithoutReply(t *testing.T) {
 
 func TestMinOffsetDiscountsMeasurementError(t *testing.T) {
 	t.Parallel()
-	for ahead, want := range map[time.Duration]time.Duration{5: 3, -5: -3, 1: 0, -1: 0, 2: 0} {
+	for ahead, want := range map[time.Duration]time.Duration{5: 3, -5: 3, 1: 0, -1: 0, 2: 0} {
 		assert.Equal(t, Clock{Ahead: ahead, Error: 2}.minOffset(), want, ahead)
 	}
 }
