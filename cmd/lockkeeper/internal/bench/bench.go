@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/acl"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
 
 // Options are the settings of a run.
@@ -258,7 +259,7 @@ func (b *bench) tryHandoff(ctx context.Context, first, second *client) error {
 
 		waiting <- err
 	}()
-	waitUpTo(100*time.Millisecond, ctx.Done()) // usually enough for the second client to join the wait queue
+	_ = backoff.Sleep(ctx, 100*time.Millisecond, nil) // usually enough for the second client to join the wait queue
 	err = lease.Release(ctx)
 	return cmp.Or(<-waiting, err)
 }

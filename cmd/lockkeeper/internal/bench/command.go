@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -88,7 +89,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 	}
 	defer first.Close()
 
-	progress := newProgress(a)
+	progress := &progress{out: a.Stderr, isLive: a.NewScreen(a.Stderr).Live}
 	result, err := run(ctx, Options{
 		Open:       a.Connect,
 		Address:    first.Address,
@@ -150,24 +151,16 @@ func explainBench(s *cli.Server, err error) error {
 
 // A progress shows the current step on a terminal, and nothing elsewhere.
 type progress struct {
-	app  *cli.App
-	stop context.CancelFunc // nil if no step runs
-	done sync.WaitGroup
-}
-
-func newProgress(a *cli.App) *progress {
-	p := &progress{}
-	if a.NewScreen(a.Stderr).Live {
-		p.app = a
-	}
-
-	return p
+	out    io.Writer
+	isLive bool               // out is a terminal
+	stop   context.CancelFunc // nil if no step runs
+	done   sync.WaitGroup
 }
 
 // step shows a step until the next call of step or end.
 func (p *progress) step(number, of int, name string, d time.Duration) {
 	p.end()
-	if p.app == nil {
+	if !p.isLive {
 		return
 	}
 
@@ -180,10 +173,10 @@ func (p *progress) step(number, of int, name string, d time.Duration) {
 
 		for {
 			gone := min(time.Since(begun), d)
-			fmt.Fprintf(p.app.Stderr, "\r\x1b[K%d of %d  %s  %.0f s of %.0f s", number, of, name, gone.Seconds(), d.Seconds())
+			fmt.Fprintf(p.out, "\r\x1b[K%d of %d  %s  %.0f s of %.0f s", number, of, name, gone.Seconds(), d.Seconds())
 			select {
 			case <-ctx.Done():
-				fmt.Fprint(p.app.Stderr, "\r\x1b[K")
+				fmt.Fprint(p.out, "\r\x1b[K")
 				return
 			case <-ticker.C:
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"embed"
 	"fmt"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
@@ -80,18 +81,15 @@ func (b *bench) perRequest(n int) int {
 
 // onKeys runs a script on the named locks in batches, passing the four keys from keysOf for each lock.
 func (b *bench) onKeys(ctx context.Context, conn lockkeeper.Conn, source string, names []string) error {
-	for len(names) > 0 {
-		n := min(len(names), b.perRequest(locksPerRequest))
-		keys := make([]string, 0, 4*n)
-		for _, name := range names[:n] {
+	for batch := range slices.Chunk(names, b.perRequest(locksPerRequest)) {
+		keys := make([]string, 0, 4*len(batch))
+		for _, name := range batch {
 			keys = append(keys, keysOf(b.keyPrefix()+name)...)
 		}
 
 		if _, err := conn.Eval(ctx, source, keys, nil); err != nil {
 			return err
 		}
-
-		names = names[n:]
 	}
 
 	return nil

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // The names of the measurements.
@@ -32,7 +33,7 @@ func (r *Result) Print(w io.Writer) error {
 	b.WriteString("\n")
 	for _, row := range r.rows() {
 		if row.timing != nil {
-			fmt.Fprintf(&b, "%-14s  %s\n", row.label, row.meaning)
+			fmt.Fprintf(&b, "%-14s  %s\n", row.label, row.explain(row.timing))
 		}
 	}
 
@@ -56,8 +57,8 @@ func (r *Result) printTable(b *strings.Builder) {
 	}
 
 	line := func(columns ...any) {
-		text := fmt.Sprintf("%-*s  %8s  %8s  %8s  %9s  %s", append([]any{names}, columns...)...)
-		b.WriteString(strings.TrimRight(text, " ") + "\n")
+		padded := fmt.Sprintf("%-*s  %8s  %8s  %8s  %9s  %s", append([]any{names}, columns...)...)
+		b.WriteString(strings.TrimRight(padded, " ") + "\n")
 	}
 	line("", "p50", "p99", "max", "ops/s", "")
 	for _, row := range r.rows() {
@@ -76,21 +77,16 @@ func (r *Result) printTable(b *strings.Builder) {
 type row struct {
 	name, label string
 	timing      *Timing
-	meaning     string
+	explain     func(*Timing) string
 }
 
 func (r *Result) rows() []row {
 	rows := []row{
-		{name: rowRoundTrip, label: rowRoundTrip, timing: r.RoundTrip},
-		{name: rowFreeLock + ", 1 goroutine", label: rowFreeLock, timing: r.FreeLock},
-		{name: rowFreeLock + ", " + count(r.Goroutines, "goroutine", "goroutines"), label: "concurrent", timing: r.FreeLockParallel},
-		{name: rowHandOff + ", " + strconv.Itoa(handOffClients) + " clients", label: rowHandOff, timing: r.HandOff},
-		{name: rowHandOff + " in one process", label: "in one process", timing: r.HandOffInProcess},
-	}
-	for i := range rows {
-		if t := rows[i].timing; t != nil {
-			rows[i].meaning = meanings[i](t)
-		}
+		{name: rowRoundTrip, label: rowRoundTrip, timing: r.RoundTrip, explain: explainRoundTrip},
+		{name: rowFreeLock + ", 1 goroutine", label: rowFreeLock, timing: r.FreeLock, explain: explainFreeLock},
+		{name: rowFreeLock + ", " + count(r.Goroutines, "goroutine", "goroutines"), label: "concurrent", timing: r.FreeLockParallel, explain: explainFreeLockParallel},
+		{name: rowHandOff + ", " + strconv.Itoa(handOffClients) + " clients", label: rowHandOff, timing: r.HandOff, explain: explainHandOff},
+		{name: rowHandOff + " in one process", label: "in one process", timing: r.HandOffInProcess, explain: explainHandOffInProcess},
 	}
 
 	if r.Goroutines == 1 { // then the row would repeat the one before
@@ -100,28 +96,29 @@ func (r *Result) rows() []row {
 	return rows
 }
 
-// meanings explain each row in a sentence.
-var meanings = []func(t *Timing) string{
-	func(t *Timing) string {
-		return fmt.Sprintf("about %s to run a minimal script; every other operation needs at least one round trip", about(t.P50))
-	},
-	func(t *Timing) string {
-		return fmt.Sprintf("about %s to acquire and release a free lock (%s requests); %s per second from one goroutine",
-			about(t.P50), number(t.Requests), roughly(t.PerSecond))
-	},
-	func(t *Timing) string {
-		return fmt.Sprintf("about %s per second from %s over %s, with one lock per goroutine; about %s per operation",
-			roughly(t.PerSecond), count(t.Goroutines, "goroutine", "goroutines"), count(t.Connections, "connection", "connections"), about(t.P50))
-	},
-	func(t *Timing) string {
-		return fmt.Sprintf("about %s from one client's release to the next client's acquisition; "+
-			"%s handoffs per second on one lock, among %d separately connected clients",
-			about(t.P50), roughly(t.PerSecond), t.Clients)
-	},
-	func(t *Timing) string {
-		return fmt.Sprintf("about %s from one goroutine's release to the next goroutine's acquisition; %s per second on one lock, with %s sharing a client",
-			about(t.P50), roughly(t.PerSecond), grouped(float64(t.Goroutines)))
-	},
+func explainRoundTrip(t *Timing) string {
+	return fmt.Sprintf("about %s to run a minimal script; every other operation needs at least one round trip", about(t.P50))
+}
+
+func explainFreeLock(t *Timing) string {
+	return fmt.Sprintf("about %s to acquire and release a free lock (%s requests); %s per second from one goroutine",
+		about(t.P50), number(t.Requests), roughly(t.PerSecond))
+}
+
+func explainFreeLockParallel(t *Timing) string {
+	return fmt.Sprintf("about %s per second from %s over %s, with one lock per goroutine; about %s per operation",
+		roughly(t.PerSecond), count(t.Goroutines, "goroutine", "goroutines"), count(t.Connections, "connection", "connections"), about(t.P50))
+}
+
+func explainHandOff(t *Timing) string {
+	return fmt.Sprintf("about %s from one client's release to the next client's acquisition; "+
+		"%s handoffs per second on one lock, among %d separately connected clients",
+		about(t.P50), roughly(t.PerSecond), t.Clients)
+}
+
+func explainHandOffInProcess(t *Timing) string {
+	return fmt.Sprintf("about %s from one goroutine's release to the next goroutine's acquisition; %s per second on one lock, with %s sharing a client",
+		about(t.P50), roughly(t.PerSecond), grouped(float64(t.Goroutines)))
 }
 
 func (r *Result) printRenewals(b *strings.Builder) {
@@ -153,12 +150,12 @@ func (r *Result) printServer(b *strings.Builder) {
 	}
 
 	if n := r.Renewals; n != nil && n.LeasesServer != nil {
-		text := fmt.Sprintf("%s us per renewal, enough for about %s leases per core at TTL 10 s", number(*n.ServerCPU), roughly(*n.LeasesServer))
+		part := fmt.Sprintf("%s us per renewal, enough for about %s leases per core at TTL 10 s", number(*n.ServerCPU), roughly(*n.LeasesServer))
 		if n.ServerScripts != nil {
-			text += fmt.Sprintf(" (each renewal spends %s us in the script)", number(*n.ServerScripts))
+			part += fmt.Sprintf(" (each renewal spends %s us in the script)", number(*n.ServerScripts))
 		}
 
-		parts = append(parts, text)
+		parts = append(parts, part)
 	}
 
 	if len(parts) > 0 {
@@ -211,11 +208,4 @@ func significant(n float64, digits int) float64 {
 }
 
 // grouped formats a number without decimals and with commas, as in 1,000.
-func grouped(n float64) string {
-	text := strconv.FormatFloat(math.Round(n), 'f', 0, 64)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-
-	return text
-}
+func grouped(n float64) string { return text.Thousands(int(math.Round(n))) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
 
 // maxAcquirers limits the goroutines that acquire the leases.
@@ -97,13 +98,7 @@ func (b *bench) watchRenewals(ctx context.Context, d time.Duration, clients []*c
 	begun := time.Now()
 	meter.renewals.Store(log)
 
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	_ = backoff.Sleep(ctx, d, nil) // an interrupted step still reports its renewals
 
 	meter.renewals.Store(nil)
 	reading, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // inspectServer records the server's version and existing load. On a cluster, the load is summed over all
@@ -19,12 +20,12 @@ func (b *bench) inspectServer(ctx context.Context, server *cli.Server) {
 		return
 	}
 
-	if version := field(texts[0], "redis_version"); version != "" {
+	if version := flushstate.ParseInfo(texts[0])["redis_version"]; version != "" {
 		b.out.RedisVersion = &version
 	}
 
 	perSecond := func(text string) float64 {
-		n, err := strconv.ParseFloat(field(text, "instantaneous_ops_per_sec"), 64)
+		n, err := strconv.ParseFloat(flushstate.ParseInfo(text)["instantaneous_ops_per_sec"], 64)
 		if err != nil {
 			return -1
 		}
@@ -107,12 +108,13 @@ func (u usage) cost(before usage, n int) Cost {
 
 // serverCPU returns the CPU time of the server's process in us, from INFO cpu.
 func serverCPU(info string) float64 {
-	user, err := strconv.ParseFloat(field(info, "used_cpu_user"), 64)
+	fields := flushstate.ParseInfo(info)
+	user, err := strconv.ParseFloat(fields["used_cpu_user"], 64)
 	if err != nil {
 		return -1
 	}
 
-	sys, err := strconv.ParseFloat(field(info, "used_cpu_sys"), 64)
+	sys, err := strconv.ParseFloat(fields["used_cpu_sys"], 64)
 	if err != nil {
 		return -1
 	}
@@ -122,9 +124,10 @@ func serverCPU(info string) float64 {
 
 // scriptTime returns the time of all scripts in us, from INFO commandstats.
 func scriptTime(info string) float64 {
+	fields := flushstate.ParseInfo(info)
 	total := -1.0
 	for _, command := range []string{"cmdstat_eval", "cmdstat_evalsha"} {
-		for part := range strings.SplitSeq(field(info, command), ",") {
+		for part := range strings.SplitSeq(fields[command], ",") {
 			if text, ok := strings.CutPrefix(part, "usec="); ok {
 				if n, err := strconv.ParseFloat(text, 64); err == nil {
 					total = max(total, 0) + n
@@ -134,15 +137,4 @@ func scriptTime(info string) float64 {
 	}
 
 	return total
-}
-
-// field returns a field of INFO, or "".
-func field(info, name string) string {
-	for line := range strings.Lines(info) {
-		if value, ok := strings.CutPrefix(line, name+":"); ok {
-			return strings.TrimSpace(value)
-		}
-	}
-
-	return ""
 }

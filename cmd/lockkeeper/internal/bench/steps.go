@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
 
 // timeWorkers runs workers and returns their Timing. If one fails, it returns the partial Timing and the error.
@@ -56,7 +57,7 @@ func (b *bench) roundTrip(ctx context.Context, d time.Duration) error {
 				case err == nil:
 					log.add(began, time.Now())
 				case isOutage(err) && requests.Err() == nil:
-					waitUpTo(50*time.Millisecond, log.over) // the meter ends the run after a long outage
+					_ = backoff.Sleep(ctx, 50*time.Millisecond, log.over) // the meter ends the run after a long outage
 				default:
 					return err
 				}

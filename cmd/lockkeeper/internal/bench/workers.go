@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
 
 // A worker repeats an operation while log.isRunning, and records each duration in log. ctx is canceled later, to
@@ -84,7 +86,7 @@ func runWorkers(parent context.Context, d time.Duration, workers []worker) (*tal
 	case <-ended:
 	case <-over.Done():
 		if mayLinger(parent, context.Cause(over)) {
-			waitUpTo(grace, ended)
+			_ = backoff.Sleep(waiting, grace, ended)
 		}
 
 		stopWaiting()
@@ -92,7 +94,11 @@ func runWorkers(parent context.Context, d time.Duration, workers []worker) (*tal
 	}
 
 	t := &tally{elapsed: min(time.Since(from), until.Sub(from)), early: time.Now().Before(until)}
-	t.add(logs)
+	for i := range logs {
+		t.took.merge(&logs[i].took)
+		t.all += logs[i].all
+	}
+
 	if err := context.Cause(over); err != nil && !errors.Is(err, errTimeUp) {
 		return t, err
 	}
@@ -105,22 +111,4 @@ func runWorkers(parent context.Context, d time.Duration, workers []worker) (*tal
 func mayLinger(parent context.Context, cause error) bool {
 	var outage *outageError
 	return errors.Is(cause, errTimeUp) || parent.Err() != nil && !errors.As(cause, &outage)
-}
-
-// waitUpTo waits until done is closed or d has elapsed.
-func waitUpTo(d time.Duration, done <-chan struct{}) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-
-	select {
-	case <-done:
-	case <-timer.C:
-	}
-}
-
-func (t *tally) add(logs []samples) {
-	for i := range logs {
-		t.took.merge(&logs[i].took)
-		t.all += logs[i].all
-	}
 }
