@@ -16,12 +16,12 @@ import (
 
 // describeTrouble returns the state for a worker's error. what is the full description.
 func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
-	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
+	name, do := s.classifyTrouble(p.Trouble, p.report.TroubleSource)
 	state := &State{Name: name, Text: what, Do: do, Trouble: p.Trouble}
 	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
-	switch p.troubleSource {
+	switch p.report.TroubleSource {
 	case flushstate.TroubleOfOtherDatabase:
-		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase(p.previousDatabase)
+		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase(p.report.PreviousDatabase)
 	case flushstate.TroubleOfDroppedTables:
 		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, so the job can't write", s.listChoicesOfTables(recreateTables)
 	case flushstate.TroubleOfRemadeTables:
