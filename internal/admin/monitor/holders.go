@@ -16,8 +16,8 @@ const (
 	// MaxHolds is the maximum number of holders listed in a lockkeeper.Queue.
 	MaxHolds = 1000
 
-	// maxNamedHolders is the maximum number of holders named in a message.
-	maxNamedHolders = 3
+	// maxNamed is the maximum number of holders or locks named in a message.
+	maxNamed = 3
 )
 
 // Holds returns the holds of any kind of lock, ordered by slot. If Redis didn't list a group's members, for example
@@ -181,15 +181,21 @@ func HoldersLine(q *lockkeeper.Queue) string {
 		return HolderLine(holds[0].Holder)
 	}
 
-	var labels []string
-	for _, hold := range holds[:min(len(holds), maxNamedHolders)] {
-		labels = append(labels, HolderLabel(hold.Holder))
+	labels := nameFirst(holds, func(hold lockkeeper.Hold) string { return HolderLabel(hold.Holder) })
+	return CountHolders(q) + " (" + labels + ")"
+}
+
+// nameFirst lists the names of up to maxNamed items, and says if there are more.
+func nameFirst[T any](items []T, nameOf func(T) string) string {
+	var names []string
+	for _, item := range items[:min(len(items), maxNamed)] {
+		names = append(names, nameOf(item))
 	}
 
-	list := strings.Join(labels, ", ")
-	if len(holds) > len(labels) {
+	list := strings.Join(names, ", ")
+	if len(items) > len(names) {
 		list += " and more"
 	}
 
-	return CountHolders(q) + " (" + list + ")"
+	return list
 }

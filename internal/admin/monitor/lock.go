@@ -81,8 +81,7 @@ func newLockHolder(q *lockkeeper.Queue, hold lockkeeper.Hold) *LockHolder {
 	}
 
 	if IsSharer(h) && h.Group == 0 {
-		shown.Slot = new(int)
-		*shown.Slot = h.Slot
+		shown.Slot = new(h.Slot)
 	}
 
 	return shown

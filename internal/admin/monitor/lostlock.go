@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -10,9 +9,6 @@ import (
 
 // StateLockLost means that a lock is closed because Redis lost it. It fails no check, because the lock reopens by itself.
 const StateLockLost = "LOCK LOST"
-
-// maxNamedLocks is the maximum number of locks named in a state.
-const maxNamedLocks = 3
 
 // IsLost reports whether the lock is closed because Redis lost it.
 func (l *Lock) IsLost() bool { return l.LostFence != "" }
@@ -39,15 +35,7 @@ func LostState(lost []Lock, commands text.CommandBuilder) *State {
 		return state
 	}
 
-	var names []string
-	for _, l := range lost[:min(len(lost), maxNamedLocks)] {
-		names = append(names, text.QuoteName(l.Name))
-	}
-
-	list := strings.Join(names, ", ")
-	if len(lost) > len(names) {
-		list += " and more"
-	}
+	list := nameFirst(lost, func(l Lock) string { return text.QuoteName(l.Name) })
 
 	state.Text = "several locks are closed (" + list + "): Redis lost them, and their holders may still be working"
 	return state

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -30,8 +29,7 @@ func (r *Rates) String() string {
 
 // HasRates reports whether s.Rates is based on current reports from the workers.
 func (s *Flush) HasRates() bool {
-	isReporting := func(p FlushProcess) bool { return p.Role != RoleSilent }
-	return s.Rates != nil && slices.ContainsFunc(s.Processes, isReporting)
+	return s.Rates != nil && s.CountReporting() > 0
 }
 
 // A Meter calculates rates from a series of statuses.
