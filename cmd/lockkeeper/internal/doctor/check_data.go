@@ -199,30 +199,25 @@ func checkPersistence(f *Facts) []Finding {
 		return nil
 	case f.Info["aof_enabled"] == "1":
 		return checkAppendFsync(f.Config["appendfsync"], risk)
-	case f.snapshotsDisabled():
-		finding := Finding{
-			Level:    Warning,
-			Code:     codeNoPersistence,
-			What:     "persistence is disabled, so a Redis restart loses everything",
-			Why:      risk,
-			Fix:      enableAOF,
-			Commands: []string{"CONFIG SET appendonly yes"},
-		}
-		if f.Flush {
-			finding.Level = Serious
-		}
-
-		return []Finding{finding}
 	}
 
-	return []Finding{{
+	finding := Finding{
 		Level:    Warning,
 		Code:     codePersistence,
 		What:     "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old",
 		Why:      risk,
 		Fix:      enableAOF,
 		Commands: []string{"CONFIG SET appendonly yes"},
-	}}
+	}
+	if f.snapshotsDisabled() {
+		finding.Code = codeNoPersistence
+		finding.What = "persistence is disabled, so a Redis restart loses everything"
+		if f.Flush {
+			finding.Level = Serious
+		}
+	}
+
+	return []Finding{finding}
 }
 
 // checkAppendFsync reports the writes that a host crash loses despite the append-only file.

@@ -136,27 +136,6 @@ func (f *Finding) replaceConfigSet() {
 		" in the settings of your managed service"
 }
 
-// count returns the number of findings with a level.
-func (r *Report) count(l Level) (n int) {
-	for i := range r.Findings {
-		if r.Findings[i].Level == l {
-			n++
-		}
-	}
-
-	return n
-}
-
-func (r *Report) countAccepted() (n int) {
-	for i := range r.Findings {
-		if r.Findings[i].IsAccepted {
-			n++
-		}
-	}
-
-	return n
-}
-
 // pass returns the result of a check that found no problem.
 func pass(format string, args ...any) []Finding {
 	return []Finding{{Level: OK, What: fmt.Sprintf(format, args...)}}
