@@ -68,9 +68,9 @@ func Handler(cfg Config) http.Handler {
 
 	for i := range actions {
 		a := &actions[i]
-		inside.HandleFunc("POST "+a.path, h.act(a))
+		inside.HandleFunc("POST "+a.path, h.withRequest(a, h.act))
 		if a.confirm != nil {
-			inside.HandleFunc("GET "+a.path, h.confirmationPage(a))
+			inside.HandleFunc("GET "+a.path, h.withRequest(a, h.confirmationPage))
 		}
 	}
 
