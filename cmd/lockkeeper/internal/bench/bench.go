@@ -22,14 +22,14 @@ import (
 type Options struct {
 	Open       func() (*cli.Server, error) // opens a client with its own connections, which Run closes
 	Address    string                      // server address, shown in the result
-	Prefix     string                      // key prefix, as in lockkeeper.Config
+	Prefix     string                      // key prefix; "" means none
 	Duration   time.Duration               // total for all steps
 	Goroutines int                         // number of concurrent callers
 	Leases     int                         // number of leases to renew
 	Logger     *slog.Logger
 
-	Announce func(text string)                                  // called with a summary before the first step; may be nil
-	Step     func(number, of int, name string, d time.Duration) // called at the beginning of each step; may be nil
+	Announce func(text string)                                  // called with a summary before the first step
+	Step     func(number, of int, name string, d time.Duration) // called at the beginning of each step
 
 	// inProcessDelay is added to each in-process handoff, which would take no time under a test's fake clock.
 	inProcessDelay time.Duration
@@ -140,7 +140,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	defer b.stop(nil)
 
 	b.out = Result{
-		Redis: o.Address, KeyPattern: b.keyPrefix() + b.name("") + "*",
+		Redis: o.Address, KeyPattern: o.Prefix + b.name("") + "*",
 		Goroutines: o.Goroutines, Notes: []string{},
 	}
 	begun := time.Now()
@@ -181,9 +181,7 @@ func (b *bench) runSteps(ctx context.Context) error {
 	for i, s := range steps {
 		d := b.o.Duration * time.Duration(s.weight) / time.Duration(sum)
 		b.currentStep = s.name
-		if b.o.Step != nil {
-			b.o.Step(i+1, len(steps), s.name, d)
-		}
+		b.o.Step(i+1, len(steps), s.name, d)
 
 		if err := s.run(ctx, d); err != nil {
 			return err
@@ -266,10 +264,6 @@ func (b *bench) tryHandoff(ctx context.Context, first, second *client) error {
 
 // announce describes the run's duration, load and keys.
 func (b *bench) announce() {
-	if b.o.Announce == nil {
-		return
-	}
-
 	handOffNote := ""
 	if b.o.Goroutines < handOffClients {
 		handOffNote = fmt.Sprintf(" (%d for the handoff between clients)", handOffClients)

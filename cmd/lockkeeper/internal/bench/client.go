@@ -54,7 +54,8 @@ func (b *bench) open(ttl time.Duration) (*client, error) {
 
 	b.cluster = server.Topology() == cli.Cluster
 	m := &meter{Conn: server.Conn, stop: b.stop}
-	locks, err := lockkeeper.New(m, lockkeeper.Config{Prefix: b.o.Prefix, TTL: ttl, Logger: b.o.Logger, Label: "lockkeeper bench"})
+	prefix := cmp.Or(b.o.Prefix, lockkeeper.NoPrefix)
+	locks, err := lockkeeper.New(m, lockkeeper.Config{Prefix: prefix, TTL: ttl, Logger: b.o.Logger, Label: "lockkeeper bench"})
 	if err != nil {
 		server.Close()
 		return nil, err

@@ -93,7 +93,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 	result, err := run(ctx, Options{
 		Open:       a.Connect,
 		Address:    first.Address,
-		Prefix:     a.KeyPrefix(),
+		Prefix:     a.Prefix,
 		Duration:   f.duration,
 		Goroutines: f.goroutines,
 		Leases:     f.leases,

@@ -1,7 +1,5 @@
 // Package bench measures lock performance on a Redis server: round trips, uncontended locks, handoffs and renewals.
 //
-//	result, err := bench.Run(ctx, bench.Options{Open: open, Duration: time.Minute, Goroutines: 64, Leases: 2000})
-//
 // The benchmark can run on a shared server. Its keys have randomized names, are deleted after each step, and expire
 // if the process dies. It uses scripts, one subscription per client and, if permitted, INFO. It changes no
 // settings. To spare a struggling server, it stops if no request gets a usable response for five seconds.

@@ -23,17 +23,6 @@ var (
 // locksPerRequest is the batch size for cleanup. It is small to avoid blocking Redis for long.
 const locksPerRequest = 50
 
-func (b *bench) keyPrefix() string {
-	switch b.o.Prefix {
-	case "":
-		return lockkeeper.DefaultPrefix
-	case lockkeeper.NoPrefix:
-		return ""
-	}
-
-	return b.o.Prefix
-}
-
 // name returns a lock name for this run. "bench:" goes in the name rather than the prefix, because the Redis user
 // may only have access to keys and channels under the configured prefix.
 func (b *bench) name(kind string) string { return "bench:" + b.run + ":" + kind }
@@ -84,7 +73,7 @@ func (b *bench) onKeys(ctx context.Context, conn lockkeeper.Conn, source string,
 	for batch := range slices.Chunk(names, b.perRequest(locksPerRequest)) {
 		keys := make([]string, 0, 4*len(batch))
 		for _, name := range batch {
-			keys = append(keys, keysOf(b.keyPrefix()+name)...)
+			keys = append(keys, keysOf(b.o.Prefix+name)...)
 		}
 
 		if _, err := conn.Eval(ctx, source, keys, nil); err != nil {

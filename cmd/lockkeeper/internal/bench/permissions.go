@@ -12,7 +12,7 @@ import (
 // missingPermissions returns the lock permissions that the Redis user lacks, since a script's error doesn't always
 // name the denied command. Some permissions are optional, so it fails only if the benchmark can't run at all.
 func (b *bench) missingPermissions(ctx context.Context, conn lockkeeper.Conn) ([]string, error) {
-	use := acl.Locks(b.keyPrefix())
+	use := acl.Locks(b.o.Prefix)
 	use.Commands = slices.DeleteFunc(use.Commands, func(command string) bool { return command == "scan" }) // the benchmark lists no locks
 	lack, err := acl.Missing(ctx, conn, use, b.name("rights"))
 	switch {

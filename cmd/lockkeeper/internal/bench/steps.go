@@ -38,7 +38,7 @@ func (b *bench) roundTrip(ctx context.Context, d time.Duration) error {
 	sha := hex.EncodeToString(sum[:])
 	return b.withClients(ctx, 1, ttl, func(clients []*client) (err error) {
 		conn := clients[0].meter
-		keys := []string{b.keyPrefix() + b.name("round trip")} // on a cluster, the key selects the node
+		keys := []string{b.o.Prefix + b.name("round trip")} // on a cluster, the key selects the node
 		loading, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 
