@@ -123,81 +123,39 @@ func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]
 func (r *Redis) evalInPipeline(
 	ctx context.Context, conn lockkeeper.Pipeliner, s *script.Script, calls []Call,
 ) ([]any, error) {
-	group := &callGroup{
-		redis:   r,
-		conn:    conn,
-		script:  s,
-		calls:   calls,
-		replies: make([]any, len(calls)),
+	replies := make([]any, len(calls))
+	pending := make([]int, len(calls)) // indexes of calls
+	for i := range pending {
+		pending[i] = i
 	}
 
-	pending := group.allIndexes()
 	for maxIndividual := 1; len(pending) > 0; maxIndividual *= 4 {
-		rejected, err := group.sendPipelined(ctx, pending)
+		commands := lists.Map(pending, func(i int) lockkeeper.Command { return r.evalCommand(s, calls[i]) })
+		pipelined, err := r.runPipeline(ctx, conn, commands)
 		if err != nil {
 			return nil, err
 		}
+		var rejected []int
+		for n, i := range pending {
+			replies[i] = pipelined[n]
+			if _, isError := replies[i].(error); isError {
+				rejected = append(rejected, i)
+			}
+		}
 
 		individual := lists.Head(rejected, maxIndividual)
-		if err := group.sendIndividually(ctx, individual); err != nil {
+		retried, err := MapConcurrently(individual, func(i int) (any, error) {
+			return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...)
+		})
+		if err != nil {
 			return nil, err
+		}
+		for n, i := range individual {
+			replies[i] = retried[n]
 		}
 		pending = rejected[len(individual):]
 	}
-	return group.replies, nil
-}
-
-// A callGroup holds calls of one script, and the latest reply to each. Its methods identify calls by index.
-type callGroup struct {
-	redis   *Redis
-	conn    lockkeeper.Pipeliner
-	script  *script.Script
-	calls   []Call
-	replies []any
-}
-
-func (g *callGroup) allIndexes() []int {
-	indexes := make([]int, len(g.calls))
-	for i := range indexes {
-		indexes[i] = i
-	}
-	return indexes
-}
-
-// sendPipelined sends some of the calls in a pipeline, and returns those that got an error reply.
-func (g *callGroup) sendPipelined(ctx context.Context, indexes []int) (rejected []int, err error) {
-	commands := make([]lockkeeper.Command, 0, len(indexes))
-	for _, callIndex := range indexes {
-		commands = append(commands, g.redis.evalCommand(g.script, g.calls[callIndex]))
-	}
-	replies, err := g.redis.runPipeline(ctx, g.conn, commands)
-	if err != nil {
-		return nil, err
-	}
-
-	for i, callIndex := range indexes {
-		g.replies[callIndex] = replies[i]
-		if _, isError := replies[i].(error); isError {
-			rejected = append(rejected, callIndex)
-		}
-	}
-	return rejected, nil
-}
-
-// sendIndividually sends some of the calls as separate requests, and fails if any of them does.
-func (g *callGroup) sendIndividually(ctx context.Context, indexes []int) error {
-	replies, err := MapConcurrently(indexes, func(callIndex int) (any, error) {
-		call := g.calls[callIndex]
-		return g.redis.Eval(ctx, g.script, call.Keys, call.Args...)
-	})
-	if err != nil {
-		return err
-	}
-
-	for i, callIndex := range indexes {
-		g.replies[callIndex] = replies[i]
-	}
-	return nil
+	return replies, nil
 }
 
 func (r *Redis) evalCommand(s *script.Script, c Call) lockkeeper.Command {
