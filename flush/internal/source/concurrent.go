@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"sync"
 )
 
@@ -18,10 +19,8 @@ func MapConcurrently[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error
 			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
 		}
 		requests.Wait()
-		for _, err := range errs[first:end] {
-			if err != nil {
-				return nil, err
-			}
+		if err := cmp.Or(errs[first:end]...); err != nil {
+			return nil, err
 		}
 	}
 	return answers, nil

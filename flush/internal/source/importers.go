@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
@@ -24,7 +25,8 @@ type importerCache struct {
 // cached until the cluster's fingerprint changes.
 func (r *Redis) findImporters(ctx context.Context, current *fingerprint) ([]string, error) {
 	knowsAllPrimaries := current.ranges != nil
-	if !knowsAllPrimaries || !hasMigratedKeys(current.primaries) {
+	hasMigratedKeys := slices.ContainsFunc(current.primaries, func(m flushstate.Migrations) bool { return m.HasSent })
+	if !knowsAllPrimaries || !hasMigratedKeys {
 		return nil, nil
 	}
 
@@ -39,16 +41,6 @@ func (r *Redis) findImporters(ctx context.Context, current *fingerprint) ([]stri
 	}
 	r.importers.Store(&importerCache{fingerprint: current, keys: keys})
 	return keys, nil
-}
-
-// hasMigratedKeys reports whether any primary has sent keys to another node.
-func hasMigratedKeys(primaries []flushstate.Migrations) bool {
-	for _, primary := range primaries {
-		if primary.HasSent {
-			return true
-		}
-	}
-	return false
 }
 
 // probeImporters returns a routing key for each node that is importing a slot and is not one of the primaries.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
@@ -62,10 +63,7 @@ func (r *Redis) evalAllThenWait(
 		wrappedReplies = append(wrappedReplies, chunkReplies...)
 	}
 
-	firstKeys := make([]string, len(calls))
-	for i, call := range calls {
-		firstKeys[i] = call.Keys[0]
-	}
+	firstKeys := lists.Map(calls, func(call Call) string { return call.Keys[0] })
 
 	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()

@@ -31,19 +31,6 @@ func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, er
 	return streams[0].Tail, nil
 }
 
-// readLocalTails reads the tails of local streams in order, and may reach a byte limit before the last of them. The
-// script looks up their cursors itself.
-func (r *Redis) readLocalTails(
-	ctx context.Context, cursors Cursors, keys []string, maxBytes int,
-) ([]rows.Value, error) {
-	return r.readTails(ctx, entriesRequest{
-		streams:    keys,
-		cursorHash: cursors.Hash,
-		maxEntries: MaxEntries,
-		maxBytes:   maxBytes,
-	})
-}
-
 // readRemoteTail reads the tail of a remote stream. Its cursor is in another slot, so it needs its own request.
 func (r *Redis) readRemoteTail(
 	ctx context.Context, cursors Cursors, key string, maxBytes int,

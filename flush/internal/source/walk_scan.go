@@ -17,6 +17,16 @@ const (
 	walkStepBytes = 512 << 10 // total size of the matching key names
 )
 
+// The layout of the reply of walk.lua. One call may run SCAN several times.
+const (
+	walkCursor    = iota // "0" at the end of the scan
+	walkTotalKeys        // DBSIZE
+	walkKeys             // the key names found
+	walkRunID            // the server's run_id, or "" if it is unavailable or one step covers the whole scan
+	walkExamined         // the sum of the COUNT arguments of the SCAN calls
+	walkReplyLength
+)
+
 // scanCluster scans all primaries that the Redis client lists, and passes the keys that may match to w.
 func (r *Redis) scanCluster(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
 	conn, err := r.clusterConn()
@@ -75,73 +85,36 @@ func (r *Redis) scanServer(
 	var cursorRunID string
 	var examined int64
 	for {
-		step, err := r.runScanStep(ctx, routingKeys, cursor, args)
+		reply, err := r.EvalList(ctx, walkScript, walkReplyLength, routingKeys, append([]string{cursor}, args...)...)
 		if err != nil {
 			return err
 		}
+		nextCursor, _ := reply[walkCursor].(string)
+		runID, _ := reply[walkRunID].(string)
 
 		// A cursor is only valid in the server process that returned it. After a restart or a failover,
 		// SCAN still accepts it, but skips keys.
 		isFirstStep := cursor == "0"
-		if !isFirstStep && step.runID != cursorRunID {
+		if !isFirstStep && runID != cursorRunID {
 			return errIncompleteWalk
 		}
 
-		examined += step.examined
+		examined += script.Number(reply[walkExamined])
 		if isOnlyServer {
-			w.progress = estimateProgress(step.nextCursor, examined, step.totalKeys)
+			w.progress = estimateProgress(nextCursor, examined, script.Number(reply[walkTotalKeys]))
 		}
-		for _, key := range step.keys {
+		for _, key := range script.Texts(reply[walkKeys]) {
 			if err := w.addKey(key); err != nil {
 				return err
 			}
 		}
 
-		if step.nextCursor == "0" {
+		if nextCursor == "0" {
 			return nil
 		}
-		cursor = step.nextCursor
-		cursorRunID = step.runID
+		cursor = nextCursor
+		cursorRunID = runID
 	}
-}
-
-// A scanStep is the result of one call of walk.lua, which may run SCAN several times.
-type scanStep struct {
-	nextCursor string   // "0" at the end of the scan
-	totalKeys  int64    // DBSIZE
-	keys       []string // the key names found
-	runID      string   // the server's run_id, or "" if it is unavailable or one step covers the whole scan
-	examined   int64    // the sum of the COUNT arguments of the SCAN calls
-}
-
-// The layout of the reply of walk.lua.
-const (
-	walkCursor = iota
-	walkTotalKeys
-	walkKeys
-	walkRunID
-	walkExamined
-	walkReplyLength
-)
-
-func (r *Redis) runScanStep(
-	ctx context.Context, routingKeys []string, cursor string, args []string,
-) (scanStep, error) {
-	args = append([]string{cursor}, args...)
-	reply, err := r.EvalList(ctx, walkScript, walkReplyLength, routingKeys, args...)
-	if err != nil {
-		return scanStep{}, err
-	}
-
-	nextCursor, _ := reply[walkCursor].(string)
-	runID, _ := reply[walkRunID].(string)
-	return scanStep{
-		nextCursor: nextCursor,
-		totalKeys:  script.Number(reply[walkTotalKeys]),
-		keys:       script.Texts(reply[walkKeys]),
-		runID:      runID,
-		examined:   script.Number(reply[walkExamined]),
-	}, nil
 }
 
 // estimateProgress returns roughly which fraction of a scan is done. examined is a sum of COUNT hints, not an exact
