@@ -50,11 +50,7 @@ func (l *Ledger) RewindStreams(ctx context.Context, from ...StreamCursor) error 
 
 // ReadStreamEnds returns the ID of the last entry of each stream, or "" if that is not known.
 func (l *Ledger) ReadStreamEnds(ctx context.Context, streams []string) ([]string, error) {
-	if len(streams) == 0 {
-		return nil, nil
-	}
-	noArgs := func(int) []string { return nil }
-	ids, err := l.redis.EvalEach(ctx, newestScript, streams, noArgs)
+	ids, err := l.redis.EvalEach(ctx, newestScript, streams)
 	if err != nil {
 		return nil, err
 	}

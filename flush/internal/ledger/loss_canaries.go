@@ -110,8 +110,7 @@ func (l *Ledger) readCanaries(ctx context.Context, c Control, slots []uint16) ([
 // replaceCanaries does a compare-and-set on the canary key of each slot, and returns the previous values.
 func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to string) ([]canary, error) {
 	keys := lists.Map(slots, l.canaryKey)
-	args := []string{to, from}
-	replies, err := l.redis.EvalEach(ctx, canaryScript, keys, func(int) []string { return args })
+	replies, err := l.redis.EvalEach(ctx, canaryScript, keys, to, from)
 	if err != nil {
 		return nil, err
 	}

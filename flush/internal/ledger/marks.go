@@ -69,11 +69,11 @@ func (l *Ledger) MarkDeleted(ctx context.Context, mappingName string, keys []str
 func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []string) (int, error) {
 	marked := 0
 	remainingOps := ops
-	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
-		runOps := remainingOps[:run.keyCount()]
+	err := l.redis.EachRun(ctx, keys, func(run source.KeyRun) error {
+		runOps := remainingOps[:run.KeyCount()]
 		remainingOps = remainingOps[len(runOps):]
 
-		scriptKeys := append(l.digestKeys(mappingName), run.local...)
+		scriptKeys := append(l.digestKeys(mappingName), run.Local...)
 		reply, err := l.redis.Eval(ctx, touchScript, scriptKeys, touchArgs(run, runOps)...)
 		if err != nil {
 			return err
@@ -88,14 +88,14 @@ func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []s
 //
 //	U D                    local keys: they are in KEYS, so the script checks whether they exist
 //	user:7 1 U user:8 0 D  remote keys: they are in other hash slots, so 1 or 0 says whether they exist
-func touchArgs(run keyRun, ops []string) []string {
-	if len(run.local) > 0 {
+func touchArgs(run source.KeyRun, ops []string) []string {
+	if len(run.Local) > 0 {
 		return slices.Clone(ops)
 	}
 
 	var args []string
 	for i, op := range ops {
-		key, exists := run.remoteArgs[2*i], run.remoteArgs[2*i+1]
+		key, exists := run.RemoteArgs[2*i], run.RemoteArgs[2*i+1]
 		args = append(args, key, exists, op)
 	}
 	return args
@@ -134,9 +134,9 @@ const (
 func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, error) {
 	k := &l.keys
 	states := make([]KeyState, 0, len(keys))
-	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
-		scriptKeys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, run.local...)
-		replies, err := l.redis.EvalList(ctx, markedScript, run.keyCount(), scriptKeys, run.remoteArgs...)
+	err := l.redis.EachRun(ctx, keys, func(run source.KeyRun) error {
+		scriptKeys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, run.Local...)
+		replies, err := l.redis.EvalList(ctx, markedScript, run.KeyCount(), scriptKeys, run.RemoteArgs...)
 		if err != nil {
 			return err
 		}
@@ -158,15 +158,15 @@ var existsScript = loadScript("exists")
 // KeysExist reports whether each key exists. It costs less than KeyStates.
 func (l *Ledger) KeysExist(ctx context.Context, keys []string) ([]bool, error) {
 	exist := make([]bool, 0, len(keys))
-	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
-		for pair := range slices.Chunk(run.remoteArgs, 2) {
+	err := l.redis.EachRun(ctx, keys, func(run source.KeyRun) error {
+		for pair := range slices.Chunk(run.RemoteArgs, 2) {
 			exist = append(exist, pair[1] == "1")
 		}
-		if len(run.local) == 0 {
+		if len(run.Local) == 0 {
 			return nil
 		}
 
-		replies, err := l.redis.EvalList(ctx, existsScript, len(run.local), run.local)
+		replies, err := l.redis.EvalList(ctx, existsScript, len(run.Local), run.Local)
 		if err != nil {
 			return err
 		}

@@ -98,8 +98,10 @@ func (l *Ledger) isStagingLog(key string) bool {
 }
 
 func (l *Ledger) deleteKeys(ctx context.Context, keys []string) error {
-	args := func(i int) []string { return []string{strconv.FormatBool(l.isStagingLog(keys[i]))} }
-	replies, err := l.redis.EvalEach(ctx, deleteKeyScript, keys, args)
+	calls := lists.Map(keys, func(key string) source.Call {
+		return source.Call{Keys: []string{key}, Args: []string{strconv.FormatBool(l.isStagingLog(key))}}
+	})
+	replies, err := l.redis.EvalAll(ctx, deleteKeyScript, calls)
 	if err != nil {
 		return err
 	}

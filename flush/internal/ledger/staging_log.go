@@ -49,8 +49,7 @@ func parseStagingLog(reply any) StagingLog {
 // ReadStagingLogs returns the staging log of each slot. It writes nothing.
 func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
 	keys := lists.Map(slots, l.stagingLogKey)
-	getIDs := func(int) []string { return []string{hashGet, "ids"} }
-	replies, err := l.redis.EvalEach(ctx, hashFieldsScript, keys, getIDs)
+	replies, err := l.redis.EvalEach(ctx, hashFieldsScript, keys, hashGet, "ids")
 	if err != nil {
 		return nil, err
 	}

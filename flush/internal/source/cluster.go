@@ -60,51 +60,53 @@ func (r *Redis) firstRun(keys []string) (run []string, isRemote bool) {
 	return keys, isRemote
 }
 
-// EachRun prepares keys for a script that also uses the job's own keys. It splits them into runs of consecutive local or
-// remote keys, and calls f for each run. The script can't access remote keys, so EachRun checks whether they exist, and
-// follows each name with "1" or "0":
-//
-//	f([]string{"a", "b"}, nil)            // local keys
-//	f(nil, []string{"c", "1", "d", "0"})  // remote keys: c exists, d doesn't
-func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote []string) error) error {
+// A KeyRun is a series of application keys for one call of a script that also uses the job's own keys. Such a script
+// can't access a remote key, so it has to be told whether the key exists. A run has either local or remote keys, never
+// both.
+type KeyRun struct {
+	Local      []string // passed to the script as KEYS
+	RemoteArgs []string // passed as ARGV: each key, followed by "1" if it exists and "0" if not
+}
+
+// KeyCount returns the number of keys in the run.
+func (run KeyRun) KeyCount() int { return len(run.Local) + len(run.RemoteArgs)/2 }
+
+// EachRun splits keys into runs, and calls visit for each in order, until visit returns an error.
+func (r *Redis) EachRun(ctx context.Context, keys []string, visit func(KeyRun) error) error {
 	if err := r.detectLayout(ctx); err != nil {
 		return err
 	}
 
 	for len(keys) > 0 {
-		run, isRemote := r.firstRun(lists.Head(keys, MaxBulkKeys))
-		keys = keys[len(run):]
-		if !isRemote {
-			if err := f(run, nil); err != nil {
-				return err
-			}
-			continue
-		}
-
-		pairs, err := r.readExistencePairs(ctx, run)
+		run, err := r.prepareRun(ctx, keys)
 		if err != nil {
 			return err
 		}
-		if err := f(nil, pairs); err != nil {
+		if err := visit(run); err != nil {
 			return err
 		}
+		keys = keys[run.KeyCount():]
 	}
 	return nil
 }
 
-// readExistencePairs returns each key followed by "1" if it exists, or by "0" if it doesn't.
-func (r *Redis) readExistencePairs(ctx context.Context, keys []string) ([]string, error) {
-	replies, err := r.CommandEach(ctx, "EXISTS", keys)
-	if err != nil {
-		return nil, err
+// prepareRun returns a run of the leading keys. If they are remote, it checks whether they exist.
+func (r *Redis) prepareRun(ctx context.Context, keys []string) (KeyRun, error) {
+	keys, isRemote := r.firstRun(lists.Head(keys, MaxBulkKeys))
+	if !isRemote {
+		return KeyRun{Local: keys}, nil
 	}
 
-	var pairs []string
+	replies, err := r.CommandEach(ctx, "EXISTS", keys)
+	if err != nil {
+		return KeyRun{}, err
+	}
+	var run KeyRun
 	for i, reply := range replies {
 		exists := strconv.FormatInt(script.Number(reply), 10)
-		pairs = append(pairs, keys[i], exists)
+		run.RemoteArgs = append(run.RemoteArgs, keys[i], exists)
 	}
-	return pairs, nil
+	return run, nil
 }
 
 // mapByLocality passes the inputs with local keys to mapLocal, and the rest to mapRemote. Each returns one

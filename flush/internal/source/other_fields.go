@@ -65,10 +65,10 @@ func (r *Reader) readLocalOtherFields(ctx context.Context, hashes []sparseHash) 
 
 // readRemoteOtherFields returns one reply per hash. It runs a separate script for each.
 func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash) ([]any, error) {
-	keys := lists.Map(hashes, sparseHash.name)
-	replies, err := r.Redis.EvalEach(ctx, othersScript, keys, func(i int) []string {
-		return r.otherFieldsArgs(hashes[i : i+1])
+	calls := lists.Map(hashes, func(hash sparseHash) Call {
+		return Call{Keys: []string{hash.key}, Args: r.otherFieldsArgs([]sparseHash{hash})}
 	})
+	replies, err := r.Redis.EvalAll(ctx, othersScript, calls)
 	if err != nil {
 		return nil, err
 	}

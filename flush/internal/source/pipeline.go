@@ -79,14 +79,12 @@ func (r *Redis) tryCommand(
 	return reply, nil
 }
 
-// EvalEach runs a script once for each key, and returns the replies. argsOf returns the arguments for keys[index]. As
-// with EvalAll, a call may be made twice.
-func (r *Redis) EvalEach(
-	ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string,
-) ([]any, error) {
+// EvalEach runs a script once for each key, with the same arguments, and returns the replies. As with EvalAll, a call
+// may be made twice.
+func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, args ...string) ([]any, error) {
 	calls := make([]Call, len(keys))
 	for i := range keys {
-		calls[i] = Call{Keys: keys[i : i+1], Args: argsOf(i)}
+		calls[i] = Call{Keys: keys[i : i+1], Args: args}
 	}
 	return r.EvalAll(ctx, s, calls)
 }

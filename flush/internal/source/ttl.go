@@ -11,7 +11,7 @@ var ttlScript = loadScript("ttl")
 
 // ReadTTLs returns the TTLs of those keys that have one.
 func (r *Redis) ReadTTLs(ctx context.Context, keys []string) ([]time.Duration, error) {
-	replies, err := r.EvalEach(ctx, ttlScript, keys, func(int) []string { return nil })
+	replies, err := r.EvalEach(ctx, ttlScript, keys)
 	if err != nil {
 		return nil, err
 	}
