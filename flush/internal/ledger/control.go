@@ -54,9 +54,10 @@ func (l *Ledger) parseControl(timeReply, hashReply any) Control {
 	return Control{fields: fields, now: script.Number(timeReply)}
 }
 
-// rememberControl keeps a fresh snapshot for recovery in case Redis loses the hash, and signals any new
-// operator requests in it. It returns c unchanged.
-func (l *Ledger) rememberControl(c Control) Control {
+// observeControl is like parseControl, but also keeps the snapshot for recovery in case Redis loses the hash, and
+// signals any new operator requests in it.
+func (l *Ledger) observeControl(timeReply, hashReply any) Control {
+	c := l.parseControl(timeReply, hashReply)
 	if c.hasDatabase() {
 		l.lastControl.Store(&c)
 	}
@@ -158,7 +159,7 @@ func (c Control) differingFields(fields map[string]string) []string {
 	return names
 }
 
-// fieldPairs returns each name followed by its value, for swapFields.
+// fieldPairs returns each name followed by its value.
 func fieldPairs(names []string, values map[string]string) []string {
 	pairs := make([]string, 0, 2*len(names))
 	for _, name := range names {
@@ -186,8 +187,7 @@ func (l *Ledger) swapFields(ctx context.Context, expected, updates []string) (c 
 		return Control{}, false, err
 	}
 
-	c = l.parseControl(reply[controlTime], reply[controlFields])
-	l.rememberControl(c)
+	c = l.observeControl(reply[controlTime], reply[controlFields])
 	return c, script.Number(reply[controlSwapped]) == 1, nil
 }
 

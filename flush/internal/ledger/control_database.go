@@ -110,10 +110,8 @@ func (c Control) Locations() flushstate.Locations {
 // KnownLocations returns the Locations of the database with this identity. If Redis has lost them, it falls
 // back to this process's last snapshot, so that a copy can't take over the job.
 func (l *Ledger) KnownLocations(c Control, identity string) flushstate.Locations {
-	if c.hasDatabase() {
-		return c.Locations()
-	}
-	if last := l.lastControl.Load(); last != nil && last.Database() == identity {
+	last := l.lastControl.Load()
+	if !c.hasDatabase() && last != nil && last.Database() == identity {
 		return last.Locations()
 	}
 	return c.Locations()

@@ -18,11 +18,7 @@ var (
 // flushed entry.
 func (l *Ledger) Cursors() source.Cursors {
 	read := func(ctx context.Context, stream string) (string, error) {
-		ids, err := l.getFields(ctx, l.keys.Cursors, stream)
-		if err != nil {
-			return "", err
-		}
-		return script.Texts(ids)[0], nil
+		return l.getText(ctx, l.keys.Cursors, stream)
 	}
 	return source.Cursors{Hash: l.keys.Cursors, Read: read}
 }
@@ -68,24 +64,21 @@ type CursorPage map[string]string
 // ReadCursorPage returns some of the stored cursors, and where the next page starts. from is "" for the first page,
 // and next is "" after the last one.
 func (l *Ledger) ReadCursorPage(ctx context.Context, from string) (cursors CursorPage, next string, err error) {
-	streams, ids, next, err := l.readHashPage(ctx, l.keys.Cursors, from)
+	page, err := l.redis.ReadFieldPage(ctx, l.keys.Cursors, from)
 	if err != nil {
 		return nil, "", err
 	}
-	cursors = make(CursorPage, len(streams))
-	for i, stream := range streams {
-		cursors[stream] = ids[i]
+	cursors = make(CursorPage, len(page.Fields))
+	for i, stream := range page.Fields {
+		cursors[stream] = page.Values[i]
 	}
 	delete(cursors, l.keys.Cursors) // the Handoff
-	return cursors, next, nil
+	return cursors, page.Next, nil
 }
 
 // RemoveCursors removes the cursors of some streams of a page, except those that have moved since it was read.
 func (l *Ledger) RemoveCursors(ctx context.Context, page CursorPage, streams []string) error {
-	args := []string{hashDeleteIfUnchanged}
-	for _, stream := range streams {
-		args = append(args, stream, page[stream])
-	}
+	args := append([]string{hashDeleteIfUnchanged}, fieldPairs(streams, page)...)
 	_, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Cursors}, args...)
 	return err
 }
@@ -110,11 +103,11 @@ type StreamHandoff struct {
 
 // ReadHandoff returns the stored handoff, or the zero value.
 func (l *Ledger) ReadHandoff(ctx context.Context) (Handoff, error) {
-	texts, err := l.getTexts(ctx, l.keys.Cursors, []string{l.keys.Cursors})
+	text, err := l.getText(ctx, l.keys.Cursors, l.keys.Cursors)
 	if err != nil {
 		return Handoff{}, err
 	}
-	return decodeRecord[Handoff](texts[0]), nil
+	return decodeRecord[Handoff](text), nil
 }
 
 // WriteHandoff replaces the stored handoff.

@@ -72,11 +72,10 @@ func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.R
 
 // ReadAnchor reads the position from the anchor itself.
 func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.RedisPosition, error) {
-	values, err := l.getFields(ctx, l.positionKey(slot), fieldPosition)
+	text, err := l.getText(ctx, l.positionKey(slot), fieldPosition)
 	if err != nil {
 		return flushstate.RedisPosition{}, err
 	}
-	text, _ := values[0].(string)
 	return flushstate.ParsePosition(text), nil
 }
 
@@ -137,8 +136,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Red
 	}
 
 	// An anchor stores its position in the same field as the control hash, so both are parsed alike.
-	c := l.parseControl(reply[positionTime], reply[positionFields])
-	l.rememberControl(c)
+	c := l.observeControl(reply[positionTime], reply[positionFields])
 	found := c.Position()
 	if found.IsBehind(a.Expected) {
 		return a.Expected, c, ErrBehind

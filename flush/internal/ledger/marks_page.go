@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file reads marks one page at a time, oldest first. A dirty key is in one of these places:
@@ -85,13 +86,7 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	if err != nil {
 		return Page{}, err
 	}
-
-	page, err := l.parsePage(reply)
-	if err != nil {
-		return Page{}, err
-	}
-	l.rememberControl(page.Control) // for recovery, in case Redis loses the control hash
-	return page, nil
+	return l.parsePage(reply)
 }
 
 // ReadOldestDirtyKeys returns up to count keys from the dirty set. Unlike ReadPage, it doesn't look at each mapping's
@@ -101,12 +96,7 @@ func (l *Ledger) ReadOldestDirtyKeys(ctx context.Context, count int) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	members, _ := reply[pageKeys].([]any)
-	keys := make([]string, len(members))
-	for i, member := range members {
-		keys[i], _ = member.(string)
-	}
-	return keys, nil
+	return script.Texts(reply[pageKeys]), nil
 }
 
 func (l *Ledger) runPageScript(ctx context.Context, set string, skip, count int, waitSets []string) ([]any, error) {
@@ -142,7 +132,7 @@ func (l *Ledger) parsePage(reply []any) (Page, error) {
 
 	return Page{
 		Marks:        marks,
-		Control:      l.parseControl(reply[pageTime], reply[pageControl]),
+		Control:      l.observeControl(reply[pageTime], reply[pageControl]),
 		HasParked:    parseCount(reply[pageParked]) > 0,
 		HasWaiting:   waiting > 0,
 		HeldMappings: heldMappings,

@@ -202,13 +202,14 @@ type ParkedCheck struct {
 // the application deleted them. Pass "" as the first cursor. Next is set even after an error.
 func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (ParkedCheck, error) {
 	const firstCursor = "0"
-	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, firstCursor))
+	cursor = cmp.Or(cursor, firstCursor)
+	page, err := l.redis.ReadFieldPage(ctx, l.keys.Parked, cursor)
 	if err != nil {
-		return ParkedCheck{Next: next}, err
+		return ParkedCheck{Next: cursor}, err
 	}
 
-	records := parseAllParked(names, values)
-	check := ParkedCheck{Next: next, Records: len(records), Entries: len(lists.Filter(records, isEntryInRedis))}
+	records := parseAllParked(page.Fields, page.Values)
+	check := ParkedCheck{Next: page.Next, Records: len(records), Entries: len(lists.Filter(records, isEntryInRedis))}
 	removed, err := l.selectRemoved(ctx, records)
 	if err != nil {
 		return check, err

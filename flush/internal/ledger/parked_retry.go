@@ -17,6 +17,8 @@ import (
 // Either way, a Redis hash has a Parked record for it. The record's name is "orders" for that whole Redis key, or
 // "orders entry 1712" for one of its entries.
 
+func isConsumed(p Parked) bool { return p.Kind == TakenEntry }
+
 // RetryParked queues a retry for each name that is still parked, as an update or a delete like before. It
 // returns the number of new marks and retry requests, even after an error.
 func (l *Ledger) RetryParked(ctx context.Context, names []string) (int, error) {
@@ -43,7 +45,7 @@ func (l *Ledger) retryParkedChunk(ctx context.Context, names []string) (int, err
 		return requested, err
 	}
 
-	inRedis := slices.DeleteFunc(records, func(p Parked) bool { return p.Kind == TakenEntry })
+	inRedis := slices.DeleteFunc(records, isConsumed)
 	if err := l.resetEntryProgress(ctx, inRedis); err != nil {
 		return requested, err
 	}
@@ -93,7 +95,7 @@ func (l *Ledger) markParked(ctx context.Context, records []Parked) (int, error) 
 // Dropping a record leaves an unconsumed entry in Redis. If that entry blocks deletes, the problem must stay visible,
 // so its key is marked as dirty and the worker parks it again.
 func (l *Ledger) DropParked(ctx context.Context, records []Parked) (int, error) {
-	consumed := lists.Filter(records, func(p Parked) bool { return p.Kind == TakenEntry })
+	consumed := lists.Filter(records, isConsumed)
 	requested, err := l.dropConsumed(ctx, consumed)
 	if err != nil {
 		return 0, err
@@ -194,27 +196,23 @@ type Request struct {
 // requestForConsumed asks the worker to retry or drop the consumed entries among records, and returns their
 // number. It ignores the other records.
 func (l *Ledger) requestForConsumed(ctx context.Context, action string, records []Parked) (int, error) {
-	actionAndToken := action + " " + rand.Text()
+	consumed := lists.Filter(records, isConsumed)
+	if len(consumed) == 0 {
+		return 0, nil
+	}
 
+	actionAndToken := action + " " + rand.Text()
 	args := []string{hashSet}
-	count := 0
-	for _, p := range records {
-		if p.Kind != TakenEntry {
-			continue
-		}
+	for _, p := range consumed {
 		value := strings.TrimSpace(actionAndToken + " " + p.Version)
 		args = append(args, ParkedName(p.Key, p.Entry), value)
-		count++
-	}
-	if count == 0 {
-		return 0, nil
 	}
 
 	if _, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Requests}, args...); err != nil {
 		return 0, err
 	}
 	// Changing this field tells the worker that there are requests to read.
-	return count, l.setControl(ctx, fieldRequests, actionAndToken)
+	return len(consumed), l.setControl(ctx, fieldRequests, actionAndToken)
 }
 
 // LastRequest returns a string that changes when there are new requests.
