@@ -53,7 +53,7 @@ func (l *Ledger) ReportLostBatches(ctx context.Context) error {
 
 	// A log that has moved on proves nothing, because another worker may have written and dropped the batch.
 	for i, log := range logs {
-		if log.Newest() != batches[i].after {
+		if log.IDs.Newest() != batches[i].after {
 			continue
 		}
 		if err := l.RecordLoss(ctx, LossOfWrites, lostBatchText); err != nil {

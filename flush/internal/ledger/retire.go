@@ -54,7 +54,7 @@ func (l *Ledger) Retire(ctx context.Context, ownKeys []string, epoch int64) erro
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(logs, StagingLog.HasBatches) {
+	if slices.ContainsFunc(logs, SlotLog.HasBatches) {
 		return ErrUnwritten
 	}
 

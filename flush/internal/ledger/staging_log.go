@@ -37,30 +37,33 @@ func parseStagingLog(reply any) StagingLog {
 	if text == "" {
 		return StagingLog{NoStagedBatch}
 	}
-
-	ids := strings.Split(text, " ")
-	stagingLog := make(StagingLog, len(ids))
-	for i, id := range ids {
-		stagingLog[i] = StagedID(id)
-	}
-	return stagingLog
+	return lists.Map(strings.Split(text, " "), func(id string) StagedID { return StagedID(id) })
 }
 
+// A SlotLog is the staging log of one hash slot, as it was read from Redis.
+type SlotLog struct {
+	Slot int
+	IDs  StagingLog
+}
+
+// HasBatches reports whether Redis still has a staged batch of the slot.
+func (s SlotLog) HasBatches() bool { return s.IDs.HasBatches() }
+
 // ReadStagingLogs returns the staging log of each slot. It writes nothing.
-func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
+func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]SlotLog, error) {
 	keys := lists.Map(slots, l.stagingLogKey)
 	replies, err := l.redis.EvalEach(ctx, hashFieldsScript, keys, hashGet, "ids")
 	if err != nil {
 		return nil, err
 	}
 
-	stagingLogs := make([]StagingLog, len(replies))
+	stagingLogs := make([]SlotLog, len(replies))
 	for i, reply := range replies {
 		ids, _ := reply.([]any)
 		if len(ids) != 1 {
 			return nil, source.UnexpectedReply(reply)
 		}
-		stagingLogs[i] = parseStagingLog(ids[0])
+		stagingLogs[i] = SlotLog{Slot: slots[i], IDs: parseStagingLog(ids[0])}
 	}
 	return stagingLogs, nil
 }
@@ -91,13 +94,18 @@ func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]Staging
 }
 
 // ConfirmStagingLogs is like ReadStagingLogs, but also waits until the listed batches would survive a failover.
-func (l *Ledger) ConfirmStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
+func (l *Ledger) ConfirmStagingLogs(ctx context.Context, slots []int) ([]SlotLog, error) {
 	dropNothing := func(slot int) source.Call { return l.dropCall(StagedRef{Slot: slot}) }
 	replies, err := l.evalReplicated(ctx, stagingLogScript, lists.Map(slots, dropNothing))
 	if err != nil {
 		return nil, err
 	}
-	return lists.Map(replies, parseStagingLog), nil
+
+	stagingLogs := make([]SlotLog, len(replies))
+	for i, reply := range replies {
+		stagingLogs[i] = SlotLog{Slot: slots[i], IDs: parseStagingLog(reply)}
+	}
+	return stagingLogs, nil
 }
 
 // evalReplicated runs a script whose first key is a staging log, and waits until the replicas have its writes.

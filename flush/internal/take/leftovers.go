@@ -30,7 +30,7 @@ type waitingMappings struct {
 }
 
 // addLeftovers adds the staged entries that come after the slots' checkpoints.
-func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, logs []slotLog) error {
+func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, logs []ledger.SlotLog) error {
 	leftovers := c.findLeftovers(logs, b.Control)
 	refs := lists.Map(leftovers, func(l leftover) ledger.StagedRef { return l.ref })
 	itemsOf, err := c.job.Ledger.ReadStaged(ctx, refs)
@@ -54,17 +54,17 @@ func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, logs []slo
 }
 
 // findLeftovers returns the staged batches after the slots' checkpoints.
-func (c *Consumer) findLeftovers(logs []slotLog, control ledger.Control) []leftover {
+func (c *Consumer) findLeftovers(logs []ledger.SlotLog, control ledger.Control) []leftover {
 	var leftovers []leftover
 	for _, log := range logs {
-		checkpoint := c.logs.checkpoints[log.slot]
-		remainingIDs, checkpointInLog := checkpoint.Unwritten(log.ids)
+		checkpoint := c.logs.checkpoints[log.Slot]
+		remainingIDs, checkpointInLog := checkpoint.Unwritten(log.IDs)
 		for _, id := range remainingIDs {
 			presence := flushstate.Unwritten // only a restore can put this in doubt
 			if !checkpointInLog {
 				presence = presenceAfterRestore(id, checkpoint, control)
 			}
-			ref := ledger.StagedRef{Slot: log.slot, ID: id}
+			ref := ledger.StagedRef{Slot: log.Slot, ID: id}
 			leftovers = append(leftovers, leftover{ref: ref, presence: presence})
 		}
 	}

@@ -50,21 +50,21 @@ func (m slotMismatch) describe() flushstate.Mismatch {
 }
 
 // findMismatches returns the mismatches that haven't been accepted.
-func (c *Consumer) findMismatches(logs []slotLog, generation int64) []slotMismatch {
+func (c *Consumer) findMismatches(logs []ledger.SlotLog, generation int64) []slotMismatch {
 	var mismatches []slotMismatch
 	for _, log := range logs {
-		checkpoint := c.logs.checkpoints[log.slot]
-		if _, inLog := checkpoint.Unwritten(log.ids); inLog {
+		checkpoint := c.logs.checkpoints[log.Slot]
+		if _, inLog := checkpoint.Unwritten(log.IDs); inLog {
 			continue
 		}
 
 		// If both IDs predate the current generation, the loss was accepted after they were recorded.
-		lastDropped := log.ids[0]
+		lastDropped := log.IDs[0]
 		if checkpoint.StagedID.Generation() < generation && lastDropped.Generation() < generation {
 			continue
 		}
 		mismatches = append(mismatches, slotMismatch{
-			slot:        log.slot,
+			slot:        log.Slot,
 			checkpoint:  checkpoint,
 			lastDropped: lastDropped,
 		})

@@ -18,12 +18,7 @@ func HasStaged(ctx context.Context, j *job.Job) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	for _, log := range logs {
-		if log.ids.HasBatches() {
-			return true, nil
-		}
-	}
-	return false, nil
+	return slices.ContainsFunc(logs, ledger.SlotLog.HasBatches), nil
 }
 
 // HasEntries reports whether a job has consumed entries that are still staged or in lockkeeper_parked.
@@ -85,7 +80,7 @@ func (c *Consumer) StoredUpTo(ctx context.Context) (int64, error) {
 		return 0, nil
 	}
 	// A request that timed out may have staged entries since.
-	logs, err := readStagingLogs(ctx, c.job, []int{source.OwnSlot})
+	logs, err := c.job.Ledger.ReadStagingLogs(ctx, []int{source.OwnSlot})
 	if err != nil {
 		return 0, err
 	}

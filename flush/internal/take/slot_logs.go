@@ -10,17 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A slotLog is the staging log of one hash slot, as it was read from Redis.
-type slotLog struct {
-	slot int
-	ids  ledger.StagingLog // the last dropped batch, followed by the batches that are still staged
-}
-
 // readAllStagingLogs reads the staging log of every hash slot that can have staged batches. That includes any
 // slot with a checkpoint, even if no current mapping has keys there.
 func readAllStagingLogs(
 	ctx context.Context, j *job.Job, checkpoints map[int]batch.StagingOffset,
-) ([]slotLog, error) {
+) ([]ledger.SlotLog, error) {
 	keysCanBeInAnySlot, err := j.Redis.HasRemoteKeys(ctx)
 	if err != nil {
 		return nil, err
@@ -33,22 +27,5 @@ func readAllStagingLogs(
 			slots = append(slots, slot)
 		}
 	}
-	return readStagingLogs(ctx, j, slots)
-}
-
-func readStagingLogs(ctx context.Context, j *job.Job, slots []int) ([]slotLog, error) {
-	logs, err := j.Ledger.ReadStagingLogs(ctx, slots)
-	if err != nil {
-		return nil, err
-	}
-	return pairWithSlots(slots, logs), nil
-}
-
-// pairWithSlots labels the staging logs that the ledger returned for slots, in the same order.
-func pairWithSlots(slots []int, logs []ledger.StagingLog) []slotLog {
-	pairs := make([]slotLog, len(logs))
-	for i, ids := range logs {
-		pairs[i] = slotLog{slot: slots[i], ids: ids}
-	}
-	return pairs
+	return j.Ledger.ReadStagingLogs(ctx, slots)
 }

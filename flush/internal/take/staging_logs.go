@@ -36,24 +36,24 @@ func (l *stagingLogs) newestOf(slot int) ledger.StagedID {
 }
 
 // update records the staging logs that were just read, and closes the slots that have nothing left to write.
-func (l *stagingLogs) update(logs []slotLog) {
+func (l *stagingLogs) update(logs []ledger.SlotLog) {
 	for _, log := range logs {
-		l.newest[log.slot] = log.ids.Newest()
-		unwritten, _ := l.checkpoints[log.slot].Unwritten(log.ids)
+		l.newest[log.Slot] = log.IDs.Newest()
+		unwritten, _ := l.checkpoints[log.Slot].Unwritten(log.IDs)
 		if len(unwritten) == 0 {
-			delete(l.open, log.slot)
+			delete(l.open, log.Slot)
 		}
 	}
 }
 
 // writtenBatches returns, by slot, the checkpoint's batch if it is fully written but still staged.
-func (l *stagingLogs) writtenBatches(logs []slotLog) map[int]ledger.StagedID {
+func (l *stagingLogs) writtenBatches(logs []ledger.SlotLog) map[int]ledger.StagedID {
 	written := make(map[int]ledger.StagedID)
 	for _, log := range logs {
-		checkpoint := l.checkpoints[log.slot]
-		staged := log.ids[1:]
+		checkpoint := l.checkpoints[log.Slot]
+		staged := log.IDs[1:]
 		if checkpoint.Left == 0 && slices.Contains(staged, checkpoint.StagedID) {
-			written[log.slot] = checkpoint.StagedID
+			written[log.Slot] = checkpoint.StagedID
 		}
 	}
 	return written
@@ -61,12 +61,12 @@ func (l *stagingLogs) writtenBatches(logs []slotLog) map[int]ledger.StagedID {
 
 // openChangedSlots looks for staging logs that differ from what the consumer expects. It opens their slots
 // and marks the consumer as out of sync, so that synchronize reloads them.
-func (l *stagingLogs) openChangedSlots(logs []slotLog) {
+func (l *stagingLogs) openChangedSlots(logs []ledger.SlotLog) {
 	for _, log := range logs {
-		hasUnexpectedBatches := log.ids.HasBatches() && !l.open[log.slot]
-		hasUnexpectedEnd := log.ids.Newest() != l.newestOf(log.slot)
+		hasUnexpectedBatches := log.HasBatches() && !l.open[log.Slot]
+		hasUnexpectedEnd := log.IDs.Newest() != l.newestOf(log.Slot)
 		if hasUnexpectedBatches || hasUnexpectedEnd {
-			l.open[log.slot] = true
+			l.open[log.Slot] = true
 			l.markOutOfSync()
 		}
 	}
@@ -90,7 +90,7 @@ func (c *Consumer) probeStagingLogs(ctx context.Context) {
 	if err != nil {
 		slots = []int{source.OwnSlot}
 	}
-	if logs, err := readStagingLogs(ctx, c.job, slots); err == nil {
+	if logs, err := c.job.Ledger.ReadStagingLogs(ctx, slots); err == nil {
 		c.logs.openChangedSlots(logs)
 	}
 
