@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // Ack drops the staged batches of a written batch, and completes its requests and tasks. broken has the
@@ -46,10 +47,7 @@ func (taken *TakenBatch) KeepStaged() { taken.stagedBatches = nil }
 // left.
 func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.StagedID) error {
 	slots := interleavedSlots(written)
-	refs := make([]ledger.StagedRef, len(slots))
-	for i, slot := range slots {
-		refs[i] = ledger.StagedRef{Slot: slot, ID: written[slot]}
-	}
+	refs := lists.Map(slots, func(slot int) ledger.StagedRef { return ledger.StagedRef{Slot: slot, ID: written[slot]} })
 	logs, err := c.job.Ledger.DropStaged(ctx, refs)
 	if err != nil {
 		return err

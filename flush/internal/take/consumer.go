@@ -114,10 +114,7 @@ func (c *Consumer) isPaused(r *route.Route) bool {
 // mustWait reports whether new entries should stay in Redis for now, because they would only have to wait:
 // either behind entries in the retry queue, or for a table whose check timed out.
 func (c *Consumer) mustWait(r *route.Route) bool {
-	for _, member := range r.Family {
-		if c.retries.MustWait(member.Name) || c.slowChecks[member.Name].isBackingOff() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Family, func(member *route.Route) bool {
+		return c.retries.MustWait(member.Name) || c.slowChecks[member.Name].isBackingOff()
+	})
 }

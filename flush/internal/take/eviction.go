@@ -1,6 +1,7 @@
 package take
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -24,13 +25,7 @@ func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
 	if err != nil {
 		return nil, err
 	}
-
-	for _, fault := range faults {
-		if fault != nil {
-			return fault, nil
-		}
-	}
-	return nil, nil
+	return cmp.Or(faults...), nil
 }
 
 // checkEviction checks the eviction policy of the server that owns a hash slot.

@@ -48,10 +48,8 @@ func HasEntries(ctx context.Context, j *job.Job, control ledger.Control) (bool, 
 func hasListedEntries(ctx context.Context, j *job.Job) (bool, error) {
 	errFound := errors.New("found a parked entry")
 	err := j.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
-		for _, parked := range page {
-			if parked.Kind == ledger.TakenEntry {
-				return errFound
-			}
+		if slices.ContainsFunc(page, func(p ledger.Parked) bool { return p.Kind == ledger.TakenEntry }) {
+			return errFound
 		}
 		return nil
 	})

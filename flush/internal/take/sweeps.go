@@ -2,6 +2,7 @@ package take
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -22,10 +23,8 @@ type sweep struct {
 
 // startSweep starts the sweep for a request, unless it is already running.
 func (c *Consumer) startSweep(request ledger.Request) {
-	for _, running := range c.sweeps {
-		if running.Request == request {
-			return
-		}
+	if slices.ContainsFunc(c.sweeps, func(running *sweep) bool { return running.Request == request }) {
+		return
 	}
 	c.sweeps = append(c.sweeps, &sweep{
 		Request: request,
