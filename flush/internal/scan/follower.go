@@ -88,7 +88,12 @@ func (f *follower) listen(ctx context.Context) {
 	failures := 0
 	lastWarning := ""
 	for {
-		wasSubscribed, err := f.runFeed(ctx, feed)
+		wasSubscribed := false
+		feed.OnLive = func(coverage source.Coverage) {
+			wasSubscribed = true
+			f.recordSubscribed(coverage)
+		}
+		err := feed.Run(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -112,16 +117,6 @@ func (f *follower) listen(ctx context.Context) {
 		}
 		failures++
 	}
-}
-
-// runFeed makes one attempt to subscribe, and receives notifications until the feed fails or ctx is canceled.
-func (f *follower) runFeed(ctx context.Context, feed *source.Feed) (wasSubscribed bool, err error) {
-	feed.OnLive = func(coverage source.Coverage) {
-		wasSubscribed = true
-		f.recordSubscribed(coverage)
-	}
-	err = feed.Run(ctx)
-	return wasSubscribed, err
 }
 
 // recordSubscribed records that every primary reports changes.

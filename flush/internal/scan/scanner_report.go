@@ -48,7 +48,7 @@ func (s *scanner) finishScan(scan *mappingScan, began time.Time) {
 
 	// A complete scan may close a gap in the change notifications.
 	if r.Follow && scan.sawAllKeys() {
-		s.follower.recordScan(r, began, schedule.cooldown.usualCost)
+		s.runner.follower.recordScan(r, began, schedule.cooldown.usualCost)
 	}
 }
 

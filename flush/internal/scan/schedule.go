@@ -67,7 +67,7 @@ func (s *scanner) refreshDueTime(r *route.Route) time.Time {
 		return schedule.cooldownEnds
 	}
 
-	due := s.follower.nextScan(r, schedule.cooldownEnds)
+	due := s.runner.follower.nextScan(r, schedule.cooldownEnds)
 	s.runner.Report.MoveScanDue(r.Name, due)
 	return due
 }

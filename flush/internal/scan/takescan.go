@@ -83,13 +83,8 @@ func (s *takeScan) consumeKeys(ctx context.Context, finder *keyFinder) error {
 		return s.submit(ctx, take.NewTask(s.route, keys))
 	})
 	waitErr := s.awaitAllTasks(ctx)
-
-	if errors.Is(walkErr, errIncomplete) {
-		s.incomplete = true
-	} else if walkErr != nil {
-		return walkErr
-	}
-	return waitErr
+	s.recordWalkEnd(walkErr)
+	return cmp.Or(s.err, waitErr)
 }
 
 // consumeStagedBatches makes the consumer look for leftover staged batches in every hash slot, and waits for it. After
@@ -100,10 +95,7 @@ func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 
 	submitErr := s.submit(ctx, task)
 	waitErr := s.awaitAllTasks(ctx)
-	if submitErr != nil {
-		return submitErr
-	}
-	return waitErr
+	return cmp.Or(submitErr, waitErr)
 }
 
 // excludeIdleItemsFromWait reduces s.waited, the time spent waiting for the consumer, to the database's share of it.
