@@ -163,10 +163,8 @@ func (s *mappingScan) searchForAnyKey(ctx context.Context, likelyKeys []string) 
 	if err != nil {
 		return false, err
 	}
-	for _, state := range states {
-		if state.Exists {
-			return true, nil
-		}
+	if slices.ContainsFunc(states, func(state ledger.KeyState) bool { return state.Exists }) {
+		return true, nil
 	}
 
 	return s.walkToFirstKey(ctx)

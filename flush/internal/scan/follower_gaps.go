@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -73,14 +74,10 @@ func (f *follower) isCaughtUpLocked() bool {
 	if !f.subscribed {
 		return false
 	}
-	for _, r := range f.routes {
+	return lists.Every(f.routes, func(r *route.Route) bool {
 		last := f.lastScans[r]
-		caughtUp := last.covers(f.gaplessSince) && last.covers(last.heldBackAt)
-		if !caughtUp {
-			return false
-		}
-	}
-	return true
+		return last.covers(f.gaplessSince) && last.covers(last.heldBackAt)
+	})
 }
 
 // capturedUpTo returns the time until which all changes of some mappings have been marked as dirty. ok is false if only

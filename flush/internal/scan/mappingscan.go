@@ -47,10 +47,7 @@ func (s *mappingScan) recordWalkEnd(walkErr error) {
 
 // sawAllKeys reports whether the scan succeeded, and its walk was complete.
 func (s *mappingScan) sawAllKeys() bool {
-	if s.err != nil {
-		return false
-	}
-	return !s.incomplete
+	return s.err == nil && !s.incomplete
 }
 
 func (s *mappingScan) finish(began time.Time) {

@@ -7,6 +7,8 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync/atomic"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // maxSharedBytes limits the total size of the key names that a shared walk buffers.
@@ -116,11 +118,6 @@ func (w *sharedWalk) detachLargest() {
 // bufferShare returns each scan's share of maxSharedBytes, the memory for buffered key names. A mapping with a fixed
 // key needs no walk, so it gets no share.
 func (rn *Runner) bufferShare() int {
-	shares := 0
-	for _, r := range rn.Job.Routes.Scanned() {
-		if !r.Mapper.Keys.IsFixed() {
-			shares++
-		}
-	}
-	return maxSharedBytes / max(1, shares)
+	walked := rn.Job.Routes.Scanned().Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
+	return maxSharedBytes / max(1, len(walked))
 }

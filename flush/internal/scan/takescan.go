@@ -142,14 +142,8 @@ func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
 // maxPendingTasks returns how many tasks of a given size the scan may leave pending. The mappings that take keys by a
 // pattern share maxKeysAhead equally: with 3 mappings and 2,500 keys per task, each may have 2 tasks.
 func (s *takeScan) maxPendingTasks(keysPerTask int) int {
-	mappings := 0
-	for _, r := range s.Job.Routes {
-		if r.Take && !r.Mapper.Keys.IsFixed() {
-			mappings++
-		}
-	}
-
-	tasks := maxKeysAhead / max(1, mappings*keysPerTask)
+	mappings := s.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
+	tasks := maxKeysAhead / max(1, len(mappings)*keysPerTask)
 	return min(max(1, tasks), maxTasksAhead)
 }
 

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -29,12 +30,9 @@ type unmatchedCount struct {
 
 // isCountDue reports whether the cached count of any of the mappings is too old.
 func (rn *Runner) isCountDue(routes route.Routes) bool {
-	for _, r := range routes {
-		if time.Since(rn.lastCount(r).at) >= countUnmatchedEvery {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(routes, func(r *route.Route) bool {
+		return time.Since(rn.lastCount(r).at) >= countUnmatchedEvery
+	})
 }
 
 // newUnmatchedCounter returns the counter of unmatched keys for a walk. For a pattern that had no keys, the counter
@@ -42,12 +40,7 @@ func (rn *Runner) isCountDue(routes route.Routes) bool {
 func (rn *Runner) newUnmatchedCounter(ctx context.Context, walked route.Routes) *route.UnmatchedKeys {
 	counter := route.NewUnmatchedKeys(rn.Job.Routes.Scanned(), walked)
 
-	var keyless route.Routes
-	for _, r := range walked {
-		if !r.Mapper.Keys.IsFixed() && !rn.lastCount(r).hasKeys {
-			keyless = append(keyless, r)
-		}
-	}
+	keyless := walked.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() && !rn.lastCount(r).hasKeys })
 	for _, r := range rn.suspectMappings(ctx, keyless) {
 		counter.LookForSimilar(r)
 	}
@@ -66,15 +59,7 @@ func (rn *Runner) suspectMappings(ctx context.Context, keyless route.Routes) rou
 		// Without the record of earlier matches, assume that all take mappings have matched.
 		return keyless.Filter(func(r *route.Route) bool { return !r.Take })
 	}
-
-	var suspects route.Routes
-	for _, r := range keyless {
-		if r.Take && control.HasAnyMatched(r.Patterns) {
-			continue
-		}
-		suspects = append(suspects, r)
-	}
-	return suspects
+	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !control.HasAnyMatched(r.Patterns) })
 }
 
 // updateCount refreshes a mapping's cached count after a scan that saw all of its keys.
