@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,9 +20,7 @@ type Background struct {
 	closing  chan struct{}
 	watchers sync.WaitGroup
 	tasks    sync.WaitGroup // counts the groups that still have processes
-
-	mu   sync.Mutex
-	left int // commands whose tasks were still running at Close
+	left     atomic.Int64   // commands whose tasks were still running at Close
 }
 
 // NewBackground returns a Background, which must be closed.
@@ -34,9 +33,7 @@ func (b *Background) watch(g *group, isGone bool, output *pipes, ended func()) {
 		defer ended()
 
 		if !isGone && !b.await(g.gone) {
-			b.mu.Lock()
-			b.left++
-			b.mu.Unlock()
+			b.left.Add(1)
 		}
 
 		b.tasks.Done()
@@ -74,7 +71,7 @@ func (b *Background) Close(ctx context.Context) (left int) {
 	b.tasks.Wait()
 	stopWaiting()
 	b.watchers.Wait()
-	return b.left
+	return int(b.left.Load())
 }
 
 // pipes copy a command's output for as long as any process keeps them open. Package exec closes its own pipes soon

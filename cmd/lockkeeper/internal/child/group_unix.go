@@ -3,7 +3,6 @@
 package child
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -52,13 +51,18 @@ func credentialOf(u *user.User) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}, nil
 }
 
-// start starts a command as the leader of a new group.
-func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, terminal bool) (*group, error) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: as}
+// startGroup starts cmd as the leader of a new group.
+func (c *Command) startGroup(cmd *exec.Cmd) (*group, error) {
+	credential, err := credentialOf(c.User)
+	if err != nil {
+		return nil, err
+	}
+
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: credential}
 	dieWithParent(cmd.SysProcAttr)
 	adopt()
-	g := &group{mark: mark, guard: startGuard(mark), exited: make(chan int, 1), halted: make(chan syscall.Signal)}
-	if terminal {
+	g := &group{mark: c.Mark, guard: startGuard(c.Mark), exited: make(chan int, 1), halted: make(chan syscall.Signal)}
+	if c.Terminal {
 		g.terminal = openTerminal() // before Start, so that Ctrl-Z can't suspend us while the command runs
 	}
 
@@ -74,7 +78,7 @@ func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, term
 	if t := g.terminal; t != nil {
 		g.keys = t.stops
 		signal.Ignore(syscall.SIGTTOU) // lets us reclaim the terminal; after Start, so it isn't inherited
-		if interactive {
+		if c.isInteractive() {
 			t.pass(t.ours, g.id)
 		}
 	}
@@ -82,9 +86,6 @@ func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, term
 	go g.wait() // returns when the command exits, which supervise waits for
 	return g, nil
 }
-
-// isBareScript reports whether err means that an executable file has an unrecognized format.
-func isBareScript(err error) bool { return errors.Is(err, syscall.ENOEXEC) }
 
 // wait waits for the command to exit. It also reports when the command is suspended.
 func (g *group) wait() {

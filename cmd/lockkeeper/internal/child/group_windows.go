@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"os/user"
 	"syscall"
 	"time"
 	"unsafe"
@@ -25,17 +24,12 @@ type group struct {
 	keys   <-chan os.Signal
 }
 
-// credentialOf rejects a non-nil user, because commands can only run as the current user on Windows.
-func credentialOf(u *user.User) (none struct{}, err error) {
-	if u != nil {
-		err = errors.New("running a command as another user is not supported on Windows")
+// startGroup starts cmd in a new console process group and job object. All groups share the console.
+func (c *Command) startGroup(cmd *exec.Cmd) (*group, error) {
+	if c.User != nil {
+		return nil, errors.New("running a command as another user is not supported on Windows")
 	}
 
-	return none, err
-}
-
-// start starts a command in a new console process group and job object. All groups share the console.
-func start(cmd *exec.Cmd, _ struct{}, _ string, _, _ bool) (*group, error) {
 	job, err := windows.CreateJobObject(nil, nil)
 	if err != nil {
 		return nil, os.NewSyscallError("CreateJobObject", err)
@@ -96,15 +90,10 @@ func assign(job windows.Handle, p *os.Process) error {
 	return os.NewSyscallError("AssignProcessToJobObject", assignErr)
 }
 
-func isBareScript(error) bool { return false }
-
 // reap does nothing, because Windows has no zombie processes.
 func reap() {}
 
 func threadAdoptsOrphans() bool { return false }
-
-// isInteractive is irrelevant on Windows.
-func (c *Command) isInteractive() bool { return false }
 
 // Interrupt does nothing, because Windows shells don't check whether a process died of a signal.
 func Interrupt() {}
