@@ -52,7 +52,7 @@ func (d *deployer) accept(t scheduleFile) {
 	d.file = t
 	d.isPending = true
 	if t.Crontab != nil {
-		d.names = newRegistry(d.locks, t)
+		d.names = &registry{locks: d.locks, file: t}
 		d.hold.allowOnly(t)
 	}
 

@@ -110,16 +110,15 @@ func (c *console) showLogs(ctx context.Context, job string, o logsOptions) error
 }
 
 // readOutput is Scheduler.Output with explained errors.
-func (c *console) readOutput(ctx context.Context, job, id string, offset int64) (out schedule.Output, err error) {
-	err = c.read(ctx, func() (err error) {
-		out, err = c.scheduler.Output(ctx, job, id, offset)
+func (c *console) readOutput(ctx context.Context, job, id string, offset int64) (schedule.Output, error) {
+	return c.read(ctx, func() (schedule.Output, error) {
+		out, err := c.scheduler.Output(ctx, job, id, offset)
 		if errors.Is(err, schedule.ErrNoRun) {
-			return err
+			return out, err
 		}
 
-		return c.Server.Explain(err)
+		return out, c.Server.Explain(err)
 	})
-	return out, err
 }
 
 // explainVanished rewrites ErrNoRun for a run that has disappeared from Redis.

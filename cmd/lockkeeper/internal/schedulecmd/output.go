@@ -60,8 +60,6 @@ func newStream(a *cli.App, out *cli.AsyncWriter, job, stream string, last *tail)
 	return s
 }
 
-var _ io.Writer = (*jobStream)(nil)
-
 func (s *jobStream) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

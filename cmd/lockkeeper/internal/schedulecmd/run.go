@@ -3,7 +3,6 @@ package schedulecmd
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -199,26 +198,25 @@ func runSchedule(ctx context.Context, a *cli.App, t scheduleFile, o runOptions) 
 // runJobs calls run, which must return when ctx is canceled. It then waits for on_failure commands, and gives
 // background processes the remainder of --finish.
 func (r *jobRunner) runJobs(ctx context.Context, run func() error) error {
-	running, stopped := context.WithCancel(ctx)
 	finishing, finished := context.WithCancel(context.WithoutCancel(ctx))
-	var helpers sync.WaitGroup
-	helpers.Go(func() {
-		<-running.Done()
-		if ctx.Err() != nil {
-			_ = cli.Sleep(finishing, r.finish) // returns early once all background processes have exited
-		}
+	defer finished()
 
+	stop := context.AfterFunc(ctx, func() {
+		_ = cli.Sleep(finishing, r.finish) // returns early once all background processes have exited
 		finished()
 	})
+	defer stop()
+
 	err := run()
-	stopped()
+	if ctx.Err() == nil { // --finish applies only to a shutdown
+		finished()
+	}
+
 	r.failureHooks.close(onFailureDrainTimeout) // these can leave background processes too
 	if left := r.background.Close(finishing); left > 0 {
 		r.Log.Warn("background tasks are still running, and their output is dropped from now on; --finish waits for them", "schedule", r.schedule, "runs", left)
 	}
 
-	finished()
-	helpers.Wait()
 	return err
 }
 

@@ -1,6 +1,7 @@
 package schedulecmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -69,10 +70,7 @@ The command waits for the run to end, even across a Redis restart or failover. E
 const maxStopText = 10_000
 
 func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error {
-	if o.By == "" {
-		o.By = c.User()
-	}
-
+	o.By = cmp.Or(o.By, c.User())
 	message, run, err := c.operations().Stop(ctx, job, o.run, o.Stop)
 	if err := c.PrintResult(message, err); err != nil || !o.wait {
 		return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -13,39 +14,37 @@ import (
 func (c *console) beginWait() { c.retrier = c.NewRetrier() }
 
 // read calls a function that reads from Redis. After beginWait, it retries until Redis responds.
-func (c *console) read(ctx context.Context, read func() error) error {
+func (c *console) read[T any](ctx context.Context, read func() (T, error)) (value T, err error) {
 	if c.retrier == nil {
 		return read()
 	}
 
-	return c.retrier.Do(ctx, read)
+	err = c.retrier.Do(ctx, func() (err error) {
+		value, err = read()
+		return err
+	})
+	return value, err
 }
 
 // poll is fetchStatus with the retries of read.
-func (c *console) poll(ctx context.Context) (s *status, err error) {
-	err = c.read(ctx, func() (err error) {
-		s, err = c.fetchStatus(ctx)
-		return err
-	})
-	return s, err
+func (c *console) poll(ctx context.Context) (*monitor.Schedule, error) {
+	return c.read(ctx, func() (*monitor.Schedule, error) { return c.fetchStatus(ctx) })
 }
 
 // pollHistory returns a job's recent runs, with the retries of read.
-func (c *console) pollHistory(ctx context.Context, job string, limit int) (runs []schedule.Run, err error) {
-	err = c.read(ctx, func() (err error) {
-		runs, err = c.scheduler.History(ctx, job, limit)
-		return c.Server.Explain(err)
+func (c *console) pollHistory(ctx context.Context, job string, limit int) ([]schedule.Run, error) {
+	return c.read(ctx, func() ([]schedule.Run, error) {
+		runs, err := c.scheduler.History(ctx, job, limit)
+		return runs, c.Server.Explain(err)
 	})
-	return runs, err
 }
 
 // pollCancellation returns the record of a job's last canceled trigger, with the retries of read.
-func (c *console) pollCancellation(ctx context.Context, job string) (last schedule.Cancellation, err error) {
-	err = c.read(ctx, func() (err error) {
-		last, err = c.scheduler.LastCancellation(ctx, job)
-		return c.Server.Explain(err)
+func (c *console) pollCancellation(ctx context.Context, job string) (schedule.Cancellation, error) {
+	return c.read(ctx, func() (schedule.Cancellation, error) {
+		last, err := c.scheduler.LastCancellation(ctx, job)
+		return last, c.Server.Explain(err)
 	})
-	return last, err
 }
 
 // timeoutError wraps notEnded as a timeout. During an outage, it reports instead that the run's state is unknown.
