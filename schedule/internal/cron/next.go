@@ -36,7 +36,7 @@ func (c *Expr) nextAfter(after time.Time, done int64) time.Time {
 		}
 
 		end := p.end
-		if p.last {
+		if p.end == forever {
 			end = horizon
 		}
 
@@ -44,7 +44,7 @@ func (c *Expr) nextAfter(after time.Time, done int64) time.Time {
 			return c.instant(local - p.offset)
 		}
 
-		if p.last {
+		if p.end == forever {
 			break
 		}
 

@@ -21,7 +21,7 @@ func (c *Expr) OffsetsAt(now time.Time) Offsets {
 	today := FloorDiv(now.Unix(), Day) * Day
 	p := c.periodAt(today - zoneBefore)
 	z := Offsets{today - zoneBefore, p.offset}
-	for !p.last && p.end < today+ZoneAfter {
+	for p.end < today+ZoneAfter {
 		start := p.end
 		p = c.periodAt(start)
 		z = append(z, start, p.offset)
@@ -49,29 +49,26 @@ func (z Offsets) periodAt(at int64) period {
 		i += 2
 	}
 
-	p := period{start: min(at, z[i]), offset: z[i+1], last: i+2 == len(z)}
-	if !p.last {
+	p := period{start: min(at, z[i]), end: forever, offset: z[i+1]}
+	if i+2 < len(z) {
 		p.end = z[i+2]
 	}
 
 	return p
 }
 
-// DiffersFrom returns the first instant, from at on, at which the offsets differ.
+// DiffersFrom returns the first instant, from at on, at which the offsets differ, or math.MaxInt64.
 func (z Offsets) DiffersFrom(other Offsets, at int64) int64 {
-	for {
+	for at < forever {
 		a, b := z.periodAt(at), other.periodAt(at)
-		switch {
-		case a.offset != b.offset:
-			return at
-		case a.last && b.last:
-			return math.MaxInt64
-		case b.last || !a.last && a.end < b.end:
-			at = a.end
-		default:
-			at = b.end
+		if a.offset != b.offset {
+			break
 		}
+
+		at = min(a.end, b.end)
 	}
+
+	return at
 }
 
 // With returns the expression as a host with these offsets reads it.
@@ -88,8 +85,10 @@ const maxOffset = 16 * time.Hour
 type period struct {
 	start, end int64 // in seconds since 1970; end is beyond the last instant
 	offset     int64
-	last       bool // the period has no end
 }
+
+// forever is the end of the last period.
+const forever = math.MaxInt64
 
 // periodAt returns the period that contains an instant. It ends after that instant, so a loop over periods always
 // advances. Consecutive periods may have the same offset.
@@ -101,7 +100,7 @@ func (c *Expr) periodAt(at int64) period {
 	t := time.Unix(at, 0).In(c.location)
 	_, offset := t.Zone()
 	start, end := t.ZoneBounds()
-	p := period{start: at, offset: int64(offset), last: end.IsZero()}
+	p := period{start: at, end: forever, offset: int64(offset)}
 	if !start.IsZero() {
 		p.start = start.Unix()
 	}
@@ -112,7 +111,7 @@ func (c *Expr) periodAt(at int64) period {
 
 	// After a zone's last listed transition, ZoneBounds ends every year after 365 days, so on the last day of a leap
 	// year it returns an end that isn't after t. The period really lasts until midnight UTC.
-	if !p.last && p.end <= at {
+	if p.end <= at {
 		p.end = (FloorDiv(at, Day) + 1) * Day
 	}
 

@@ -54,7 +54,7 @@ func TestEveryInstantIsInsideItsPeriod(t *testing.T) {
 					p := expr.periodAt(at.Unix())
 
 					require.LessOrEqual(t, p.start, at.Unix(), at)
-					require.True(t, p.last || p.end > at.Unix(), "the period must end after the instant", at)
+					require.True(t, p.end > at.Unix(), "the period must end after the instant", at)
 				}
 			})
 		}
