@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
@@ -62,9 +61,7 @@ func (r *runner) watchAble(ctx context.Context) (stop func()) {
 		return func() {}
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
+	return goUntilStopped(ctx, func(ctx context.Context) {
 		for ctx.Err() == nil {
 			wait := ablePoll
 			if r.hasTrigger.Load() {
@@ -76,10 +73,6 @@ func (r *runner) watchAble(ctx context.Context) (stop func()) {
 			_ = backoff.Sleep(ctx, wait, r.triggerSeen) // the loop checks ctx
 		}
 	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
 }
 
 // triggerNeedsPeer reports whether a trigger is pending that another scheduler can run, but this one can't. It waits

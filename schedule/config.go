@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -66,10 +67,7 @@ func (c Config) withDefaults(locks *lockkeeper.Client) Config {
 		c.Label = script.DefaultLabel()
 	}
 
-	if c.Runs == 0 {
-		c.Runs = DefaultRuns
-	}
-
+	c.Runs = cmp.Or(c.Runs, DefaultRuns)
 	if c.Now == nil {
 		c.Now = time.Now
 	}

@@ -28,15 +28,6 @@ type Output struct {
 	Absence Absence
 }
 
-// absenceOf returns why Redis has no output for a run, or "" if the reason is unknown.
-func absenceOf(st jobstore.State, run *jobstore.Run) Absence {
-	if absence, found := st.AbsenceOf(run.ID); found {
-		return Absence(absence)
-	}
-
-	return ""
-}
-
 // Output returns what a run wrote to Tick.Output, starting at offset and limited to what Redis retains. The
 // run argument is an attempt ID. If it is empty, Output uses the attempt in progress, or else the latest
 // one.
@@ -70,7 +61,8 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 			return Output{}, err
 		}
 
-		if out.Absence = absenceOf(now.State, &found); found.Outcome == "" && out.Absence == OutputGone { // it has ended since
+		out.Absence = Absence(now.AbsenceOf(found.ID))
+		if found.Outcome == "" && out.Absence == OutputGone { // it has ended since
 			out.Absence = ""
 		}
 	}

@@ -101,12 +101,9 @@ func (b *outputBuffer) close() {
 	}
 
 	nudge(b.uploader.wake)
-	timer := time.NewTimer(maxUploadWait)
-	defer timer.Stop()
-
 	select {
 	case <-flushed:
-	case <-timer.C:
+	case <-time.After(maxUploadWait):
 	}
 }
 

@@ -75,10 +75,7 @@ func (e *execution) perform(ctx, leaseCtx context.Context, t Tick) (Outcome, err
 func (e *execution) awaitReturn(ctx context.Context, done <-chan error, onStop func()) (hasReturned bool, err error) {
 	var deadline, poll <-chan time.Time // a nil channel blocks forever
 	if maxHold := e.maxHold(); maxHold > 0 {
-		timer := time.NewTimer(maxHold)
-		defer timer.Stop()
-
-		deadline = timer.C
+		deadline = time.After(maxHold)
 	}
 
 	for shutdown := ctx.Done(); ; {

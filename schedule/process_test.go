@@ -312,5 +312,5 @@ func doNothing(context.Context, Tick) error { return nil }
 
 // plannedTick returns the run for a scheduled time.
 func plannedTick(unixMilli int64) plannedRun {
-	return newPlannedRun(jobstore.RunName{Kind: jobstore.Tick, Number: unixMilli}, time.Time{}, time.Time{})
+	return plannedRun{Kind: jobstore.Tick, Number: unixMilli}
 }

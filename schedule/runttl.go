@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -31,15 +30,14 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 		return func() {}
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	extend := func(ttl time.Duration) {
-		// After any other error, either the next renewal requests this TTL or the run is notified of the lost lease.
-		if err := lease.Extend(ctx, ttl); errors.Is(err, lockkeeper.ErrInvalid) {
-			s.cfg.Logger.Warn("can't apply the run TTL; using the client's TTL", "schedule", s.cfg.Name, "error", err)
+	return goUntilStopped(ctx, func(ctx context.Context) {
+		extend := func(ttl time.Duration) {
+			// After any other error, either the next renewal requests this TTL or the run is notified of the lost lease.
+			if err := lease.Extend(ctx, ttl); errors.Is(err, lockkeeper.ErrInvalid) {
+				s.cfg.Logger.Warn("can't apply the run TTL; using the client's TTL", "schedule", s.cfg.Name, "error", err)
+			}
 		}
-	}
-	var wg sync.WaitGroup
-	wg.Go(func() {
+
 		if left() > long {
 			extend(long)
 		}
@@ -51,8 +49,4 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 		extend(max(usual, min(long, left())))
 		extend(usual) // this doesn't shorten the time already granted
 	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
 }

@@ -112,12 +112,9 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	})
 	wg.Go(func() { s.runJobs(work, cancel, startReports) })
 	wg.Go(func() { s.listen(work) })
-	uploading, endUploads := context.WithCancel(context.WithoutCancel(ctx)) // runs may write output during shutdown
-	var uploads sync.WaitGroup
-	uploads.Go(func() { s.uploader.run(uploading) })
+	stopUploads := goUntilStopped(context.WithoutCancel(ctx), s.uploader.run) // runs may write output during shutdown
 	wg.Wait()
-	endUploads()
-	uploads.Wait()
+	stopUploads()
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -87,12 +87,7 @@ func nextDisagreement(now time.Time, views []*view) []Instant {
 	for range maxComparedTicks {
 		var list []Instant
 		for _, v := range views {
-			after := at
-			if v.done.After(at) {
-				after = v.done
-			}
-
-			next := v.cron.Next(after).UTC()
+			next := v.cron.Next(laterOf(v.done, at)).UTC()
 			i := slices.IndexFunc(list, func(i Instant) bool { return i.At.Equal(next) })
 			if i < 0 {
 				i = len(list)

@@ -127,12 +127,18 @@ func (b *batcher) releaseSlot() {
 
 // send sends a batch, delivers the other callers' replies, and returns the first one. No caller can cancel it.
 func (b *batcher) send(batch []*batchedRequest) batchedReply {
-	if len(batch) == 1 || !b.store.canBatch(len(batch)) {
-		for _, r := range batch[1:] {
-			r.reply <- batchedReply{err: errUnbatched}
-		}
+	replies, err := b.evalBatch(batch)
+	for i := len(batch) - 1; i > 0; i-- {
+		batch[i].reply <- replyAt(i, replies, err)
+	}
 
-		return batchedReply{err: errUnbatched}
+	return replyAt(0, replies, err)
+}
+
+// evalBatch runs the combined script, and returns one reply for each request.
+func (b *batcher) evalBatch(batch []*batchedRequest) ([]any, error) {
+	if len(batch) == 1 || !b.store.canBatch(len(batch)) {
+		return nil, errUnbatched
 	}
 
 	first := batch[0]
@@ -143,16 +149,6 @@ func (b *batcher) send(batch []*batchedRequest) batchedReply {
 		args = append(args, r.args...)
 	}
 
-	replies, err := b.evalBatch(keys, args, len(batch))
-	for i := len(batch) - 1; i > 0; i-- {
-		batch[i].reply <- replyAt(i, replies, err)
-	}
-
-	return replyAt(0, replies, err)
-}
-
-// evalBatch runs the combined script, and returns one reply for each of its count requests.
-func (b *batcher) evalBatch(keys, args []string, count int) ([]any, error) {
 	reply, err := b.eval(context.Background(), b.many, keys, args...)
 	if script.IsCrossSlot(script.ErrorText(err)) {
 		b.store.batchingDisabled.Store(true)
@@ -167,7 +163,7 @@ func (b *batcher) evalBatch(keys, args []string, count int) ([]any, error) {
 	}
 
 	replies, _ := reply.([]any)
-	if len(replies) != count {
+	if len(replies) != len(batch) {
 		return nil, unexpected(reply)
 	}
 

@@ -49,27 +49,24 @@ func (s *Store) Inspect(ctx context.Context, job string, limit, offset int) (fou
 
 	list, _ := history.([]any)
 	for _, item := range list {
-		text, _ := item.(string)
-		if run := parseRun(text, historyFormat); run != nil {
+		if run := parseEntry(item); run != nil {
 			found.Runs = append(found.Runs, *run)
 		}
 	}
 
-	if text, ok := succeeded.(string); ok {
-		found.Succeeded = parseRun(text, historyFormat)
-	}
-
-	if text, ok := failed.(string); ok {
-		found.Failed = parseRun(text, historyFormat)
-	}
-
-	if text, ok := handedOver.(string); ok {
-		found.FirstHandedOver = parseRun(text, historyFormat)
-	}
+	found.Succeeded = parseEntry(succeeded)
+	found.Failed = parseEntry(failed)
+	found.FirstHandedOver = parseEntry(handedOver)
 
 	if left := number(ttl); left > 0 {
 		found.Seen = found.Now.Add(time.Duration(left)*time.Millisecond - stateTTL).UTC()
 	}
 
 	return found, nil
+}
+
+// parseEntry parses a history entry in a reply. It returns nil if the entry is missing or malformed.
+func parseEntry(reply any) *Run {
+	text, _ := reply.(string)
+	return parseRun(text, historyFormat)
 }

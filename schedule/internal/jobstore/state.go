@@ -148,9 +148,14 @@ func (st *State) StopOf(run RunName) *Stop {
 	return st.stop
 }
 
-// AbsenceOf returns why an attempt may have no output. Redis keeps the reason only for the last finished attempt.
-func (st *State) AbsenceOf(id string) (absence string, found bool) {
-	return strings.CutPrefix(st.output, id+" ")
+// AbsenceOf returns why an attempt may have no output, or "" if that is unknown. Redis keeps the reason only for the
+// last finished attempt.
+func (st *State) AbsenceOf(id string) string {
+	if absence, found := strings.CutPrefix(st.output, id+" "); found {
+		return absence
+	}
+
+	return ""
 }
 
 // parseState parses a state hash. It treats a malformed field, such as one set by hand, as missing.
