@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
@@ -152,10 +153,7 @@ func checkChoice[T ~string](at setting.Place, name string, chosen T, choices ...
 		return nil
 	}
 
-	var known []string
-	for _, choice := range choices {
-		known = append(known, string(choice))
-	}
+	known := lists.Map(choices, func(choice T) string { return string(choice) })
 	return at.Errorf("%s: %q is unknown: use %s", name, chosen, strings.Join(known, " or "))
 }
 

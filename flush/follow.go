@@ -26,6 +26,6 @@ func TryFollow(ctx context.Context, conn lockkeeper.Conn, cfg Config) (FollowSta
 	}
 
 	cfg.Logger = logging.Guard(cmp.Or(cfg.Logger, logging.Fallback(slog.Default)))
-	state, err := scan.TryFollow(ctx, newJob(conn, cfg, compileMappings(cfg.Mappings)))
+	state, err := scan.TryFollow(ctx, newJob(conn, cfg, compileMappings(cfg.Mappings), hashAliases(cfg.Mappings)))
 	return FollowState(state), err
 }

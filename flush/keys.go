@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -48,12 +47,7 @@ func (k Keys) Digests(table string) string { return k.base + "digests:" + table 
 // KeysOf returns the Redis key names for a job. An empty prefix means [lockkeeper.DefaultPrefix]. To use no prefix,
 // pass [lockkeeper.NoPrefix].
 func KeysOf(prefix, job string) Keys {
-	switch prefix {
-	case "":
-		prefix = lockkeeper.DefaultPrefix
-	case lockkeeper.NoPrefix:
-		prefix = ""
-	}
+	prefix = literalPrefix(prefix)
 
 	base := prefix + LockName(job) + ":"
 	return Keys{

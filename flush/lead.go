@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -42,16 +41,10 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	e.reporter.beginEpoch(session.Epoch())
 	defer e.reporter.endEpoch()
 
-	watchCtx, stopWatching := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() { e.warnOfServers(watchCtx) })
-	watcher.Go(func() { e.warnOfRivalJobs(watchCtx) })
-	watcher.Go(func() { e.watchUnmarked(watchCtx) })
-	watcher.Go(func() { e.watchUnwritable(watchCtx) })
-	watcher.Go(func() { session.worker.WatchDrops(watchCtx, e.reporter.recordMissingRows) })
+	watchDrops := func(ctx context.Context) { session.worker.WatchDrops(ctx, e.reporter.recordMissingRows) }
+	stopWatching := startTasks(ctx, e.warnOfServers, e.warnOfRivalJobs, e.watchUnmarked, e.watchUnwritable, watchDrops)
 	err = session.run(ctx, workCtx)
 	stopWatching()
-	watcher.Wait()
 
 	if e.cfg.Trace.Ended != nil {
 		e.cfg.Trace.Ended(err)

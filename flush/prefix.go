@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -35,57 +34,49 @@ func describePrefix(prefix string) string {
 	return prefix
 }
 
-// literalPrefix returns the text that the job's own Redis keys start with.
-func (e *Engine) literalPrefix() string {
-	if e.cfg.Prefix == lockkeeper.NoPrefix {
+// literalPrefix returns the text that a job's own Redis keys start with, given its Config.Prefix.
+func literalPrefix(prefix string) string {
+	if prefix == lockkeeper.NoPrefix {
 		return ""
 	}
-	return cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix)
+	return cmp.Or(prefix, lockkeeper.DefaultPrefix)
 }
 
 // newWorkerReviewer returns a reviewer that also keeps the job from consuming the keys of another deployment.
 func (e *Engine) newWorkerReviewer() *configguard.Reviewer {
 	reviewer := e.newReviewer(e.sink)
 	if db := e.sink.tables; db != nil {
-		reviewer.RespectOwners(e.literalPrefix(), e.jobUnder, db.Tables, db.DB)
+		reviewer.RespectOwners(literalPrefix(e.cfg.Prefix), e.jobUnder, db.Tables, db.DB)
 	}
 	return reviewer
 }
 
-// announcePrefix lets the jobs under other prefixes find this one, until stop is called. They always look under the
+// announcePrefix lets the jobs under other prefixes find this one, until ctx is canceled. They always look under the
 // default prefix.
-func (e *Engine) announcePrefix(ctx context.Context) (stop func()) {
-	prefix := e.literalPrefix()
+func (e *Engine) announcePrefix(ctx context.Context) {
+	prefix := literalPrefix(e.cfg.Prefix)
 	if prefix == lockkeeper.DefaultPrefix || !slices.ContainsFunc(e.job.Routes, configguard.Consumes) {
-		return func() {}
+		return
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	var loop sync.WaitGroup
-	loop.Go(func() {
-		id := rand.Text()
-		for ctx.Err() == nil {
-			// Any other failure is retried. A Redis user that is confined to its prefix still flushes.
-			if err := e.job.Ledger.AnnouncePrefix(ctx, id, prefix); err != nil && script.Denied(err.Error()) {
-				return
-			}
-			_ = sleep(ctx, job.CheckInterval)
+	id := rand.Text()
+	for ctx.Err() == nil {
+		// Any other failure is retried. A Redis user that is confined to its prefix still flushes.
+		if err := e.job.Ledger.AnnouncePrefix(ctx, id, prefix); err != nil && script.Denied(err.Error()) {
+			return
 		}
-
-		withdrawCtx, cancelWithdraw := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancelWithdraw()
-		_ = e.job.Ledger.WithdrawPrefix(withdrawCtx, id) // otherwise, the announcement expires
-	})
-	return func() {
-		cancel()
-		loop.Wait()
+		_ = sleep(ctx, job.CheckInterval)
 	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_ = e.job.Ledger.WithdrawPrefix(ctx, id) // otherwise, the announcement expires
 }
 
 // warnOfRivalJobs logs the running jobs under the default prefix that compete for this job's Redis keys, unless one of
 // the two is paused for that. It ignores errors, because the Redis user needs no access to another prefix.
 func (e *Engine) warnOfRivalJobs(ctx context.Context) {
-	if e.literalPrefix() == lockkeeper.DefaultPrefix {
+	if literalPrefix(e.cfg.Prefix) == lockkeeper.DefaultPrefix {
 		return
 	}
 	control, err := e.job.Ledger.ReadControl(ctx)
@@ -104,5 +95,5 @@ func (e *Engine) warnOfRivalJobs(ctx context.Context) {
 // jobUnder implements configguard.OpenJob.
 func (e *Engine) jobUnder(prefix, name string) *job.Job {
 	cfg := Config{Job: name, Prefix: cmp.Or(prefix, lockkeeper.NoPrefix), Logger: e.cfg.Logger}
-	return newJob(e.conn, cfg.withDefaults(), nil)
+	return newJob(e.conn, cfg.withDefaults(), nil, nil)
 }
