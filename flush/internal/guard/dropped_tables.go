@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -31,10 +32,7 @@ type DroppedError struct {
 }
 
 func (e *DroppedError) Error() string {
-	var lost []string
-	for _, table := range e.Tables {
-		lost = append(lost, contentOfTables[table])
-	}
+	lost := lists.Map(e.Tables, func(table string) string { return contentOfTables[table] })
 
 	event := "were dropped"
 	if e.IsRemade {

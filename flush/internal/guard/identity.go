@@ -25,11 +25,8 @@ func (g *Guard) CheckBinding(ctx context.Context, db Database) error {
 		return nil
 	}
 
-	binding, err := g.identifyDatabase(ctx, db, control)
+	binding, err := g.verifyIdentity(ctx, db, control)
 	if err != nil {
-		return err
-	}
-	if err := g.checkIdentity(ctx, control, binding); err != nil {
 		return err
 	}
 	known := control.Locations()
@@ -42,6 +39,15 @@ func (g *Guard) CheckBinding(ctx context.Context, db Database) error {
 		return copyError(known, *binding.Location)
 	}
 	return nil
+}
+
+// verifyIdentity is like identifyDatabase, but fails if the job is bound to a different identity.
+func (g *Guard) verifyIdentity(ctx context.Context, db Database, control ledger.Control) (ledger.Binding, error) {
+	binding, err := g.identifyDatabase(ctx, db, control)
+	if err != nil {
+		return binding, err
+	}
+	return binding, g.checkIdentity(ctx, control, binding)
 }
 
 // identifyDatabase returns a binding with a database's identity and, if the sink can tell, its location.

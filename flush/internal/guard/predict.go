@@ -22,7 +22,7 @@ func (g *Guard) PreviewBinding(ctx context.Context, db Database) error {
 	}
 
 	known := control.Locations()
-	binding, err := g.identifyDatabase(ctx, db, control)
+	binding, err := g.verifyIdentity(ctx, db, control)
 	if errors.Is(err, sqlfence.ErrNoTable) {
 		location, err := db.Store.ReadLocation(ctx, known.Current)
 		if err != nil || known.IsHome(location) { // the job's own database has lost Lockkeeper's tables
@@ -31,10 +31,6 @@ func (g *Guard) PreviewBinding(ctx context.Context, db Database) error {
 		return g.checkIdentity(ctx, control, ledger.Binding{Identity: noIdentity})
 	}
 	if err != nil {
-		return err
-	}
-
-	if err := g.checkIdentity(ctx, control, binding); err != nil {
 		return err
 	}
 	if !known.Admits(*binding.Location) {

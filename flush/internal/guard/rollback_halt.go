@@ -36,7 +36,8 @@ func (g *Guard) haltForRollbacks(
 	// A primary whose anchor is behind may have lost all of its data, and not just recent writes. Its canary
 	// key shows that, and the job is then halted for an emptied primary instead.
 	if !cause.affectsControl() && control.HasCanaries() && !control.IsHalted() {
-		updated, err := g.haltIfPrimaryEmptied(ctx, control, cause.slot)
+		const onlyTakes = false // the rollback requires a halt in any case, so a take-only job is treated like any other
+		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, control, []uint16{uint16(cause.slot)}, onlyTakes)
 		if err != nil {
 			return updated, err
 		}
@@ -54,15 +55,6 @@ func (g *Guard) haltForRollbacks(
 		return updated, nil
 	}
 	return updated, g.invalidateRolledBack(ctx, control, halting)
-}
-
-// haltIfPrimaryEmptied halts the job if the canary key of a slot is lost. The rollback requires a halt in any
-// case, so a take-only job is treated like any other.
-func (g *Guard) haltIfPrimaryEmptied(
-	ctx context.Context, control ledger.Control, slot int,
-) (ledger.Control, error) {
-	const onlyTakes = false
-	return g.Job.Ledger.HaltIfSlotIsLost(ctx, control, []uint16{uint16(slot)}, onlyTakes)
 }
 
 // invalidateRolledBack marks the hash slots that a load must repair, and removes digests that can't be trusted.

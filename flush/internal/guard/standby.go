@@ -2,7 +2,6 @@ package guard
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -22,11 +21,8 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 		return nil // without Redis, the standby can't be elected anyway
 	}
 
-	binding, err := g.identifyDatabase(ctx, g.Database, control)
+	binding, err := g.verifyIdentity(ctx, g.Database, control)
 	if err != nil {
-		return err
-	}
-	if err := g.checkIdentity(ctx, control, binding); err != nil {
 		return err
 	}
 
@@ -38,37 +34,28 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if known.IsEmpty() {
 		return nil
 	}
-	db := standbyDatabase{location: *binding.Location, canWrite: canWrite}
-	return g.ruleOutCopy(ctx, control, known, db)
+	return g.ruleOutCopy(ctx, control, known, *binding.Location, canWrite)
 }
 
-// A standbyDatabase is a database that has the job's identity, but may still be a copy.
-type standbyDatabase struct {
-	location flushstate.Location
-	canWrite bool
-}
-
-// ruleOutCopy fails if db is a copy of the job's database, and records the result in Redis.
+// ruleOutCopy fails if the database at location, which has the job's identity, is only a copy of the job's database. It
+// records the result in Redis.
 func (g *Guard) ruleOutCopy(
-	ctx context.Context, control ledger.Control, known flushstate.Locations, db standbyDatabase,
+	ctx context.Context, control ledger.Control, known flushstate.Locations, location flushstate.Location, canWrite bool,
 ) error {
-	// The instance that the active worker writes to needs no proof.
-	if db.location.IsSameInstance(known.Current) {
-		g.recordChallenge(ctx, control, db, challengePassed)
-		return nil
+	result := challengePassed // the instance that the active worker writes to needs no proof
+	if !location.IsSameInstance(known.Current) {
+		result = g.challenge(ctx, g.Database.Store)
 	}
-
-	result := g.challenge(ctx, g.Database.Store)
-	g.recordChallenge(ctx, control, db, result)
+	g.recordChallenge(ctx, control, location, canWrite, result)
 	if result == challengePassed {
 		return nil
 	}
 
 	// Without an answer, Admits decides from the database's server, address and replication history.
-	if result == challengeUnanswered && known.Admits(db.location) {
+	if result == challengeUnanswered && known.Admits(location) {
 		return nil
 	}
-	return copyError(known, db.location)
+	return copyError(known, location)
 }
 
 // A challengeResult says whether a standby's database receives the active worker's writes.
@@ -114,14 +101,22 @@ func (g *Guard) awaitProof(ctx context.Context, store Store, number int64) chall
 		if err := backoff.Sleep(ctx, challengePollInterval, nil); err != nil {
 			return challengeUnanswered
 		}
-		proof, err := g.readProof(ctx, store, number)
-		if err != nil {
+		checkpoint, checkpointErr := store.ReadCheckpoint(ctx, g.Job.Name)
+		control, controlErr := g.Job.Ledger.ReadControl(ctx)
+		if checkpointErr != nil || controlErr != nil {
 			return challengeUnanswered
 		}
-		if proof.hasArrived {
+
+		// The worker answers only the latest challenge, so another standby's later number counts as well. A number above
+		// lastAsked doesn't, because Redis has no record of such a challenge.
+		lastAsked, lastAnswered := control.Challenge()
+		hasArrived := number <= checkpoint.Proof && checkpoint.Proof <= lastAsked
+		if hasArrived {
 			return challengePassed
 		}
-		if !proof.isWritten {
+
+		isWritten := lastAnswered >= number
+		if !isWritten {
 			continue
 		}
 
@@ -133,41 +128,18 @@ func (g *Guard) awaitProof(ctx context.Context, store Store, number int64) chall
 	}
 }
 
-// proofProgress says how far a challenge number has come.
-type proofProgress struct {
-	isWritten  bool // the active worker reports in Redis that it has written the number to its database
-	hasArrived bool // the number is in our database
-}
-
-// readProof looks for a challenge number in our database and in Redis.
-func (g *Guard) readProof(ctx context.Context, store Store, number int64) (proofProgress, error) {
-	checkpoint, checkpointErr := store.ReadCheckpoint(ctx, g.Job.Name)
-	control, controlErr := g.Job.Ledger.ReadControl(ctx)
-	if err := errors.Join(checkpointErr, controlErr); err != nil {
-		return proofProgress{}, err
-	}
-
-	// The worker answers only the latest challenge, so another standby's later number counts as well. A number above
-	// lastAsked doesn't, because Redis has no record of such a challenge.
-	lastAsked, lastAnswered := control.Challenge()
-	return proofProgress{
-		isWritten:  lastAnswered >= number,
-		hasArrived: number <= checkpoint.Proof && checkpoint.Proof <= lastAsked,
-	}, nil
-}
-
 // recordChallenge records in Redis that a location has the job's database, or a copy of it. It ignores
 // errors, because the next check records the result again.
 func (g *Guard) recordChallenge(
-	ctx context.Context, control ledger.Control, db standbyDatabase, result challengeResult,
+	ctx context.Context, control ledger.Control, location flushstate.Location, canWrite bool, result challengeResult,
 ) {
 	withResult := func(known flushstate.Locations, _ time.Time) flushstate.Locations {
 		if result == challengePassed {
-			return known.WithOther(db.location) // another location of the job's own database
+			return known.WithOther(location) // another location of the job's own database
 		}
 		// A read-only database is never recorded as a copy, because it may be a lagging replica.
-		if result == challengeFailed && db.canWrite {
-			return known.WithCopy(db.location)
+		if result == challengeFailed && canWrite {
+			return known.WithCopy(location)
 		}
 		return known
 	}

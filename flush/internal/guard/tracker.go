@@ -38,7 +38,7 @@ type Tracker struct {
 	rollbackCount int   // how many database rollbacks were detected
 }
 
-// NewTracker returns the tracker for an epoch. Compare has to be called first.
+// NewTracker returns the tracker for an epoch. CompareAfterClaim has to be called first.
 func (g *Guard) NewTracker(epoch int64) *Tracker {
 	return &Tracker{
 		guard:         g,

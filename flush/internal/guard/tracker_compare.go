@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -22,26 +21,13 @@ import (
 //     has lost commits.
 //  3. handleRedisRollbacks notices if Redis is behind that checkpoint, or a primary is behind its recorded anchor.
 
-// Compare checks Redis against the database. A Redis rollback is reported or halts the job, and a database
-// rollback schedules a rewrite of all keys. control must be a fresh snapshot. isFirst is true for the call
-// right after the worker's claim.
-func (t *Tracker) Compare(ctx context.Context, control ledger.Control, isFirst bool) error {
+// CompareAfterClaim takes the place of Compare at the start of an epoch. The claim is new, so it needs no check.
+func (t *Tracker) CompareAfterClaim(ctx context.Context, control ledger.Control) error {
 	if !t.isEnabled() {
 		return nil
 	}
-	if isFirst {
-		return t.compareAfterClaim(ctx, control)
-	}
-	return t.compareBetweenBatches(ctx, control)
-}
 
-// compareAfterClaim is the first comparison of an epoch. The claim is new, so it needs no check.
-func (t *Tracker) compareAfterClaim(ctx context.Context, control ledger.Control) error {
-	checkpoint, err := t.finalizeCheckpoint(ctx, control, writeAlways)
-	if err != nil {
-		return err
-	}
-	control, err = t.resumeFrom(ctx, control, checkpoint)
+	control, err := t.resumeFromCheckpoint(ctx, control, writeAlways)
 	if err != nil {
 		return err
 	}
@@ -53,8 +39,13 @@ func (t *Tracker) compareAfterClaim(ctx context.Context, control ledger.Control)
 	return t.handleRedisRollbacks(ctx, control)
 }
 
-// compareBetweenBatches is every later comparison.
-func (t *Tracker) compareBetweenBatches(ctx context.Context, control ledger.Control) error {
+// Compare checks Redis against the database. A Redis rollback is reported or halts the job, and a database
+// rollback schedules a rewrite of all keys. control must be a fresh snapshot.
+func (t *Tracker) Compare(ctx context.Context, control ledger.Control) error {
+	if !t.isEnabled() {
+		return nil
+	}
+
 	isOurs, err := t.checkClaim(ctx, control)
 	if err != nil {
 		return err
@@ -64,11 +55,7 @@ func (t *Tracker) compareBetweenBatches(ctx context.Context, control ledger.Cont
 		return nil
 	}
 
-	checkpoint, err := t.finalizeCheckpoint(ctx, control, writeIfNeeded)
-	if err != nil {
-		return err
-	}
-	control, err = t.resumeFrom(ctx, control, checkpoint)
+	control, err = t.resumeFromCheckpoint(ctx, control, writeIfNeeded)
 	if err != nil {
 		return err
 	}
@@ -79,11 +66,15 @@ func (t *Tracker) compareBetweenBatches(ctx context.Context, control ledger.Cont
 	return t.handleRedisRollbacks(ctx, control)
 }
 
-// resumeFrom sets the tracker's position to that of a checkpoint. It returns a control hash that is recent
+// resumeFromCheckpoint finalizes the checkpoint, and adopts its position. It returns a control hash that is recent
 // enough to be compared with that position.
-func (t *Tracker) resumeFrom(
-	ctx context.Context, control ledger.Control, checkpoint dialect.Checkpoint,
+func (t *Tracker) resumeFromCheckpoint(
+	ctx context.Context, control ledger.Control, policy writePolicy,
 ) (ledger.Control, error) {
+	checkpoint, err := t.finalizeCheckpoint(ctx, control, policy)
+	if err != nil {
+		return control, err
+	}
 	t.position = flushstate.ParsePosition(checkpoint.Position)
 
 	// The control hash may only seem to be behind, if another worker has written a batch since it was read.

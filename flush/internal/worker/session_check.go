@@ -33,7 +33,7 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	}
 	compareCtx, cancelCompare := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancelCompare()
-	if err := s.tracker.Compare(compareCtx, control, true /* isFirst */); err != nil {
+	if err := s.tracker.CompareAfterClaim(compareCtx, control); err != nil {
 		return err
 	}
 
@@ -158,7 +158,7 @@ func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) err
 // compareWithDatabase compares the progress that is recorded in Redis with that in the database.
 func (s *Session) compareWithDatabase(ctx context.Context, control ledger.Control) error {
 	rollbacksBefore := s.tracker.Rollbacks()
-	err := s.tracker.Compare(ctx, control, false /* isFirst */)
+	err := s.tracker.Compare(ctx, control)
 
 	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to
 	// repeat its own comparison. Compare may have detected a restore even if it then failed.
