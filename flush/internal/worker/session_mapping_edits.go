@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
@@ -17,15 +18,6 @@ import (
 //	same as this worker's      none                         none
 //	different                  all                          all
 //	missing (older releases)   those of removed mappings    those that now match another mapping
-
-// A configChange holds the stored summary and this worker's.
-type configChange struct {
-	previous ledger.Mappings
-	current  ledger.Mappings
-}
-
-// isKnownEdit reports whether the stored summary is different, rather than missing.
-func (c configChange) isKnownEdit() bool { return c.previous.ConfigHash != "" }
 
 // hasMapping reports whether a summary includes the mapping with the given name.
 func hasMapping(summary ledger.Mappings, name string) bool { return summary.SettingsHashes[name] != "" }
@@ -40,7 +32,7 @@ func (s *Session) adoptMappings(ctx context.Context, control ledger.Control, map
 		}
 		return nil
 	}
-	edit := configChange{previous: previous, current: current}
+	isKnownEdit := previous.ConfigHash != "" // the stored summary is different, rather than missing
 
 	if err := s.markKeysOfEditedMappings(ctx, previous); err != nil {
 		return err
@@ -49,24 +41,27 @@ func (s *Session) adoptMappings(ctx context.Context, control ledger.Control, map
 		return err
 	}
 	// Requeue before ending the pauses, because a pause may be the last record of a removed mapping's name.
-	if err := s.requeueHeldMarks(ctx, previous, sortedPauses(control)); err != nil {
+	if err := s.requeueHeldMarks(ctx, previous, control); err != nil {
 		return err
 	}
-	if err := s.endAutoPauses(ctx, control, edit); err != nil {
+	if err := s.endAutoPauses(ctx, control, current, isKnownEdit); err != nil {
 		return err
 	}
-	if err := s.retryParked(ctx, edit); err != nil {
+	if err := s.retryParked(ctx, isKnownEdit); err != nil {
 		return err
 	}
 	return s.job.Ledger.RecordMappings(ctx, current)
 }
 
 // endAutoPauses ends the automatic pauses whose cause may be gone.
-func (s *Session) endAutoPauses(ctx context.Context, control ledger.Control, edit configChange) error {
-	for _, pause := range sortedPauses(control) {
-		wasRemoved := !hasMapping(edit.current, pause.Table)
-		if isAutoPause(pause) && (edit.isKnownEdit() || wasRemoved) {
-			if err := s.job.Ledger.EndAutoPause(ctx, control, pause.Table); err != nil {
+func (s *Session) endAutoPauses(ctx context.Context, control ledger.Control, current ledger.Mappings, isKnownEdit bool) error {
+	pauses := control.Pauses()
+	for _, mapping := range slices.Sorted(maps.Keys(pauses)) {
+		awaitsConfirmation := pauses[mapping].Change != "" // an operator has to accept an unsafe config change
+		isAutoPause := mapping != wholeJob && pauses[mapping].Auto && !awaitsConfirmation
+		wasRemoved := !hasMapping(current, mapping)
+		if isAutoPause && (isKnownEdit || wasRemoved) {
+			if err := s.job.Ledger.EndAutoPause(ctx, control, mapping); err != nil {
 				return err
 			}
 		}
@@ -91,15 +86,6 @@ func describeMappings(routes route.Routes, hash string) ledger.Mappings {
 		}
 	}
 	return summary
-}
-
-// isAutoPause reports whether a worker paused a mapping because its rows couldn't be written.
-func isAutoPause(pause ledger.Pause) bool {
-	if pause.Table == wholeJob {
-		return false
-	}
-	awaitsConfirmation := pause.Change != "" // an operator has to accept an unsafe config change
-	return pause.Auto && !awaitsConfirmation
 }
 
 // markKeysOfEditedMappings marks Redis keys as dirty if their mapping now converts them to different rows. A scan
@@ -153,12 +139,10 @@ func (s *Session) markMissingFixedKeys(ctx context.Context) error {
 
 // requeueHeldMarks returns the marks that have waited during a pause to the dirty set. It does so for each mapping
 // that the previous worker had, and for each one that is paused.
-func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings, pauses []ledger.Pause) error {
-	mappings := slices.Sorted(maps.Keys(previous.SettingsHashes))
-	for _, pause := range pauses {
-		mappings = append(mappings, pause.Table)
-	}
-	for _, mapping := range mappings {
+func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings, control ledger.Control) error {
+	recorded := slices.Sorted(maps.Keys(previous.SettingsHashes))
+	paused := slices.Sorted(maps.Keys(control.Pauses()))
+	for _, mapping := range slices.Concat(recorded, paused) {
 		if err := s.job.Ledger.RequeueMarks(ctx, s.job.Keys.Held(mapping)); err != nil {
 			return err
 		}
@@ -168,7 +152,7 @@ func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings
 
 // retryParked retries the parked keys that the config change may have fixed. It unparks excepted keys, but not
 // their consumed entries, of which no other copy exists.
-func (s *Session) retryParked(ctx context.Context, edit configChange) error {
+func (s *Session) retryParked(ctx context.Context, isKnownEdit bool) error {
 	return s.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		var names []string
 		var excepted []ledger.Parked
@@ -182,7 +166,7 @@ func (s *Session) retryParked(ctx context.Context, edit configChange) error {
 				continue
 			}
 			hasOtherMapping := r.Name != parked.Table
-			if edit.isKnownEdit() || hasOtherMapping {
+			if isKnownEdit || hasOtherMapping {
 				names = append(names, ledger.ParkedName(parked.Key, parked.Entry))
 			}
 		}
@@ -206,10 +190,5 @@ func isSafeToRetry(r *route.Route, parked *ledger.Parked) bool {
 		return false
 	}
 	// A consumed entry holds an old value, which must not overwrite a newer one in any of its key's mappings.
-	for _, mapping := range r.Family {
-		if !mapping.IgnoresOrder {
-			return false
-		}
-	}
-	return true
+	return lists.Every(r.Family, func(mapping *route.Route) bool { return mapping.IgnoresOrder })
 }

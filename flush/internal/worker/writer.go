@@ -64,22 +64,16 @@ type writer struct {
 	mayParkLate bool
 }
 
-// writerParts holds what a session shares with its writer.
-type writerParts struct {
-	tracker *guard.Tracker
-	twins   *twinIndexes
-	drops   *dropWatch
-	waiting *retry.WaitList
-	parents *parents.Searches
-	pauser  *autoPauser
-}
-
-func newWriter(cfg Config, parts writerParts) *writer {
+// newWriter returns a writer that shares the tracker, the twin indexes, the drop watch and the searches with its session.
+func newWriter(
+	cfg Config, tracker *guard.Tracker, twins *twinIndexes, drops *dropWatch,
+	waiting *retry.WaitList, searches *parents.Searches, pauser *autoPauser,
+) *writer {
 	return &writer{
 		job:      cfg.Job,
-		tracker:  parts.tracker,
-		twins:    parts.twins,
-		drops:    parts.drops,
+		tracker:  tracker,
+		twins:    twins,
+		drops:    drops,
 		discards: cfg.Discards,
 
 		sink:     cfg.Sink,
@@ -87,12 +81,12 @@ func newWriter(cfg Config, parts writerParts) *writer {
 		txNumber: sink.FirstNumber(),
 		sizer:    sizing.NewSizer(cfg.Job.Batch, maxBatchSize(cfg.Job.Routes), cfg.FixedBatchSize),
 
-		waiting:    parts.waiting,
+		waiting:    waiting,
 		requeuedAt: time.Now(),
-		parents:    parts.parents,
+		parents:    searches,
 
-		pauser:      parts.pauser,
-		parkLimiter: newParkLimiter(cfg.Job, parts.pauser, cfg.MaxParked),
+		pauser:      pauser,
+		parkLimiter: newParkLimiter(cfg.Job, pauser, cfg.MaxParked),
 		dropped:     make(map[*route.Route]int),
 		broken:      make(map[string]bool),
 	}
