@@ -1,6 +1,7 @@
 package configguard
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -81,13 +82,9 @@ func compareMeanings(before, after *Meaning) (reason explanation, isUnsafe bool)
 	if before.IsTaken != after.IsTaken {
 		return describeToggledTake(after), true
 	}
-	if reason, isUnsafe := compareMergeRules(before, after); isUnsafe {
-		return reason, true
-	}
-	if reason, isUnsafe := compareCustomSQL(before, after); isUnsafe {
-		return reason, true
-	}
-	return compareDeletion(before, after)
+	// Each comparison returns the zero value if it finds no harm.
+	reason = cmp.Or(compareMergeRules(before, after), compareCustomSQL(before, after), compareDeletion(before, after))
+	return reason, reason != explanation{}
 }
 
 // describeToggledTake explains the harm of adding or removing take, which is always unsafe. For a row with 100 views:
@@ -108,46 +105,46 @@ func describeToggledTake(after *Meaning) explanation {
 
 // compareMergeRules detects a value that was added to its column and would now replace it, or the reverse.
 // Added and Replaced list where the values of a take mapping come from, such as "field views".
-func compareMergeRules(before, after *Meaning) (reason explanation, isUnsafe bool) {
+func compareMergeRules(before, after *Meaning) explanation {
 	formerDeltas := lists.Without(before.Added, after.Added)
 	for _, source := range formerDeltas {
 		if slices.Contains(after.Replaced, source) {
-			return reasonAddRemoved.with(source, after.Keys), true
+			return reasonAddRemoved.with(source, after.Keys)
 		}
 	}
 
 	newDeltas := lists.Without(after.Added, before.Added)
 	for _, source := range newDeltas {
 		if slices.Contains(before.Replaced, source) {
-			return reasonAddOnTotals.with(source, after.Keys), true
+			return reasonAddOnTotals.with(source, after.Keys)
 		}
 	}
-	return explanation{}, false
+	return explanation{}
 }
 
 // compareCustomSQL detects deltas that would replace totals because custom SQL was added, edited or removed.
 // Meaning.SQL is sqlAdds if a take mapping's custom SQL seems to add its values, and sqlOther if it doesn't.
-func compareCustomSQL(before, after *Meaning) (reason explanation, isUnsafe bool) {
+func compareCustomSQL(before, after *Meaning) explanation {
 	hadDeltas := before.Added != nil || before.SQL == sqlAdds
 	if hadDeltas && after.SQL == sqlOther {
-		return reasonSQLMayReplace.with(after.Keys), true
+		return reasonSQLMayReplace.with(after.Keys)
 	}
 	if before.SQL == sqlAdds && after.onlyReplaces() {
-		return reasonAddingSQLRemoved.with(after.Keys), true
+		return reasonAddingSQLRemoved.with(after.Keys)
 	}
-	return explanation{}, false
+	return explanation{}
 }
 
 // compareDeletion detects a switch between never deleting rows and deleting them with their Redis key (OwnsRows).
 // The third option, deleting a row with its entry, is compatible with both.
-func compareDeletion(before, after *Meaning) (reason explanation, isUnsafe bool) {
+func compareDeletion(before, after *Meaning) explanation {
 	if before.OwnsRows && !after.deletesRows() {
-		return reasonRowsWouldStay.with(after.Keys), true
+		return reasonRowsWouldStay.with(after.Keys)
 	}
 	if !before.deletesRows() && after.OwnsRows {
-		return reasonRowsWouldBeDeleted.with(after.Keys), true
+		return reasonRowsWouldBeDeleted.with(after.Keys)
 	}
-	return explanation{}, false
+	return explanation{}
 }
 
 // onlyReplaces reports whether a take mapping has columns, but none with "merge: add". It is false for custom

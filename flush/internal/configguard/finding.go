@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -156,12 +157,7 @@ func findUnmapped(entries []sampledEntry, matches func(name string) bool) string
 
 // mayLoseValues reports whether any entry seems to hold a new field's value under another name.
 func (e edit) mayLoseValues(r *route.Route, entries []sampledEntry) bool {
-	for _, f := range e.added {
-		if e.examine(r, f, entries).hasOtherName() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).hasOtherName() })
 }
 
 // canVerifyAnyField reports whether some entries are enough to verify at least one new field.
@@ -171,13 +167,7 @@ func (e edit) canVerifyAnyField(r *route.Route, entries []sampledEntry) bool {
 
 // findUnverified returns the new fields that the entries neither confirm nor show to be wrong.
 func (e edit) findUnverified(r *route.Route, entries []sampledEntry) []rows.Fallback {
-	unverified := make([]rows.Fallback, 0, len(e.added))
-	for _, f := range e.added {
-		if !e.canVerifyField(r, f, entries) {
-			unverified = append(unverified, f)
-		}
-	}
-	return unverified
+	return lists.Filter(e.added, func(f rows.Fallback) bool { return !e.canVerifyField(r, f, entries) })
 }
 
 // canVerifyField reports whether the entries are enough to decide if the new field f has the right name.

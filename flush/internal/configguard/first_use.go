@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A prefix doesn't separate the application's Redis keys, so a staging job on production's Redis would consume most of
@@ -22,11 +24,8 @@ type keySet struct {
 func Consumes(r *route.Route) bool { return r.Take || r.HasChangedSet() }
 
 func keySetOf(r *route.Route) keySet {
-	keys := keySet{Source: sourceOf(Of(r))}
-	for _, exception := range r.Except {
-		keys.Except = append(keys.Except, exception.Text)
-	}
-	return keys
+	except := lists.Map(r.Except, func(exception *rows.Pattern) string { return exception.Text })
+	return keySet{Source: sourceOf(Of(r)), Except: except}
 }
 
 func sourceOf(m Meaning) Meaning {

@@ -127,28 +127,23 @@ func (rv *Reviewer) reviewEdit(ctx context.Context, r *route.Route, e edit, from
 		return objection{}
 	}
 
-	if r.Take {
-		return rv.reviewTakeEdit(ctx, r, e, from)
-	}
-	if updatesStoredRows(r) {
+	if !r.Take && updatesStoredRows(r) {
 		return rv.checkStoredRows(ctx, r, e)
 	}
+
 	rv.markEvidenceReviewed(r)
 	entries, err := rv.gatherEntries(ctx, r, from)
 	if err != nil {
 		return e.objectionForReadError(r, err)
+	}
+	if r.Take {
+		return rv.reviewTakeEdit(ctx, r, e, entries)
 	}
 	return rv.checkNewRows(ctx, r, e, entries)
 }
 
 // reviewTakeEdit is reviewEdit for a take mapping, whose Redis keys may have no entries at the moment.
-func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, from entrySource) objection {
-	rv.markEvidenceReviewed(r)
-	entries, err := rv.gatherEntries(ctx, r, from)
-	if err != nil {
-		return e.objectionForReadError(r, err)
-	}
-
+func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) objection {
 	// Fields that these entries can't verify are checked against later ones (evidence.go).
 	unverified := e
 	unverified.added = e.findUnverified(r, entries)

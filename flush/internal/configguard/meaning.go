@@ -151,14 +151,11 @@ func (m *Meaning) setHashFields(r *route.Route) {
 }
 
 // filterDirectlyRead returns the fields that a column reads by name, with or without a serializer's quotes.
-func filterDirectlyRead(r *route.Route, fields []string) (direct []string) {
+func filterDirectlyRead(r *route.Route, fields []string) []string {
 	read := r.Mapper.ReadFields()
-	for _, field := range fields {
-		if slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field)) {
-			direct = append(direct, field)
-		}
-	}
-	return direct
+	return lists.Filter(fields, func(field string) bool {
+		return slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field))
+	})
 }
 
 func classifySQL(statements []string) string {

@@ -145,12 +145,7 @@ func (m *Meaning) withKnownTakenFields() Meaning {
 // hasPathInto reports whether a mapped name looks like a path into hashField, as "views.today" does for "views".
 func (m *Meaning) hasPathInto(hashField string) bool {
 	pathPrefix := rows.Unwrap(hashField) + "."
-	for _, field := range m.Fields {
-		if strings.HasPrefix(field, pathPrefix) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, pathPrefix) })
 }
 
 // samplePart is the value that exampleOf substitutes for every part of a pattern. It counts as valid for any

@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -244,8 +245,7 @@ func (s *ownerSearch) listPrefixes(ctx context.Context, c ledger.Control) (prefi
 			prefixes = append(prefixes, pause.Owner.Prefix)
 		}
 	}
-	slices.Sort(prefixes)
-	return slices.Compact(prefixes), err
+	return lists.Distinct(prefixes), err
 }
 
 // readPrefix returns the rivals under one prefix that write to another database, and updates s.unrelated.

@@ -31,21 +31,14 @@ func (u pauseUpdates) isSet(mapping string) bool          { return u[mapping] !=
 func (u pauseUpdates) end(mapping string)                 { u[mapping] = nil }
 
 func (u pauseUpdates) endsAny() bool {
-	for _, p := range u {
-		if p == nil {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(slices.Collect(maps.Values(u)), nil)
 }
 
 // planPauses returns the updates that a review makes to the stored pauses. needed has a pause for each unsafe mapping.
 func (rec *indexedRecord) planPauses(routes route.Routes, stored, needed map[string]ledger.Pause) pauseUpdates {
-	operatorUpdates := rec.moveOperatorPauses(routes, stored)
-
-	updates := maps.Clone(operatorUpdates)
+	updates := rec.moveOperatorPauses(routes, stored)
 	for name, update := range planReviewPauses(stored, needed) {
-		if operatorUpdates.isSet(name) {
+		if updates.isSet(name) {
 			continue // an operator's pause takes precedence
 		}
 		updates[name] = update

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
@@ -91,10 +92,12 @@ func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasUnwrittenEnt
 // the job does not need otherwise. If a later read fails, the previous result stays in use. A permission error is only
 // a warning, even on the first read.
 func (reg *registry) read(ctx context.Context, c ledger.Control) error {
-	texts, readErr := reg.job.Ledger.ReadRegistry(ctx)
+	texts, err := reg.job.Ledger.ReadRegistry(ctx)
 	others := reg.findOverlappingJobs(c, texts)
-	stateErr := reg.loadStates(ctx, others)
-	if err := errors.Join(readErr, stateErr); err != nil {
+	for i := range others {
+		err = errors.Join(err, reg.loadState(ctx, &others[i]))
+	}
+	if err != nil {
 		return reg.handleReadError(err)
 	}
 	reg.encoded = texts
@@ -156,14 +159,6 @@ func (reg *registry) overlaps(meanings []Meaning) bool {
 	return false
 }
 
-func (reg *registry) loadStates(ctx context.Context, others []otherJob) error {
-	var errs []error
-	for i := range others {
-		errs = append(errs, reg.loadState(ctx, &others[i]))
-	}
-	return errors.Join(errs...)
-}
-
 // loadState fills in the state of another job.
 func (reg *registry) loadState(ctx context.Context, other *otherJob) error {
 	j := reg.open(other.name)
@@ -221,14 +216,11 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active, paused
 
 // findPaused returns this job's registered meanings for Redis keys whose mapping is now paused. They must stay
 // registered, because the job may still hold entries that it consumed from those keys.
-func (reg *registry) findPaused(active []Meaning) (paused []Meaning) {
-	for _, m := range reg.own().Meanings {
+func (reg *registry) findPaused(active []Meaning) []Meaning {
+	return lists.Filter(reg.own().Meanings, func(m Meaning) bool {
 		isActive := slices.ContainsFunc(active, m.sharesKeysWith)
-		if !isActive && reg.isStillMapped(&m) {
-			paused = append(paused, m)
-		}
-	}
-	return paused
+		return !isActive && reg.isStillMapped(&m)
+	})
 }
 
 // isStillMapped reports whether the job's config has a mapping for the Redis keys of m.

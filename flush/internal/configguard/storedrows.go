@@ -74,19 +74,11 @@ func (s *Sample) hasValuesToLose(f rows.Fallback, column string) bool {
 	}
 
 	// If the column has a default and all its values are equal, they are assumed to be that default.
-	if slices.Contains(s.Defaults, column) && areAllEqual(values) {
+	equalsFirst := func(v any) bool { return value.Equal(v, values[0]) }
+	if slices.Contains(s.Defaults, column) && lists.Every(values, equalsFirst) {
 		return false
 	}
 	return len(values) > 0
-}
-
-func areAllEqual(values []any) bool {
-	for _, v := range values {
-		if !value.Equal(v, values[0]) {
-			return false
-		}
-	}
-	return true
 }
 
 // looksMisnamed reports whether the sample suggests that the new field f has a different name in Redis.
