@@ -32,6 +32,14 @@ const (
 
 // A Job holds one process's settings and Redis access for a flush job. It is safe for concurrent use.
 type Job struct {
+	Config
+
+	survey *Survey  // see WithSurvey
+	warned sync.Map // the set of warnings that WarnOnce has logged
+}
+
+// Config is the part of a Job that its creator supplies.
+type Config struct {
 	Name     string
 	Batch    int           // the initial batch size
 	Interval time.Duration // how long an idle worker sleeps between passes
@@ -47,9 +55,6 @@ type Job struct {
 	Readers []*source.Reader // Readers[i] reads the values of Routes[i]
 	Ledger  *ledger.Ledger
 	Keys    ledger.Keys // the names of the ledger's Redis keys
-
-	survey *Survey  // see WithSurvey
-	warned sync.Map // the set of warnings that WarnOnce has logged
 }
 
 // Signal wakes the goroutine waiting on a channel, unless a signal is already pending.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -72,7 +73,9 @@ type keyMarker struct {
 // mark marks one page of a mapping's keys as dirty, and reports the progress.
 func (m *keyMarker) mark(ctx context.Context, r *route.Route, keys []string, progress float64) error {
 	if r.Mapper.Type == rows.Stream {
-		if err := m.rewindToStart(ctx, keys); err != nil {
+		// A cursor without an ID makes the worker read its stream again from the first entry.
+		starts := lists.Map(keys, func(stream string) ledger.StreamCursor { return ledger.StreamCursor{Stream: stream} })
+		if err := m.ledger.RewindStreams(ctx, starts...); err != nil {
 			return err
 		}
 	}
@@ -90,16 +93,6 @@ func (m *keyMarker) mark(ctx context.Context, r *route.Route, keys []string, pro
 		return err
 	}
 	return m.onProgress(MarkProgress{Table: r.Name, Done: m.counts.Keys, Share: progress})
-}
-
-// rewindToStart makes the worker read the streams again from their first entries.
-func (m *keyMarker) rewindToStart(ctx context.Context, streams []string) error {
-	starts := make([]ledger.StreamCursor, len(streams))
-	for i, stream := range streams {
-		// A cursor without an ID points to the first entry.
-		starts[i] = ledger.StreamCursor{Stream: stream}
-	}
-	return m.ledger.RewindStreams(ctx, starts...)
 }
 
 // restart resets the number of keys found, because the walk is about to find them again.

@@ -36,7 +36,7 @@ func (j *Job) AdviseSimilarKey(ctx context.Context, r *route.Route) string {
 
 	var advice string
 	foundMatch := false
-	_ = j.forEachKey(ctx, route.SimilarPattern(r.Mapper.Keys), func(key string) {
+	_ = j.forEachKey(ctx, []*rows.Pattern{route.SimilarPattern(r.Mapper.Keys)}, func(key string) {
 		owner, _ := j.Routes.Match(key)
 		if owner == nil {
 			if advice == "" {
@@ -72,7 +72,7 @@ func (j *Job) FindSomeKeys(ctx context.Context, r *route.Route, limit int) []str
 	defer stop()
 
 	var keys []string
-	_ = j.forEachKey(ctx, pattern, func(key string) {
+	_ = j.forEachKey(ctx, []*rows.Pattern{pattern}, func(key string) {
 		owner, _ := j.Routes.Match(key)
 		if owner == r && len(keys) < limit {
 			keys = append(keys, key)
@@ -84,13 +84,13 @@ func (j *Job) FindSomeKeys(ctx context.Context, r *route.Route, limit int) []str
 	return keys
 }
 
-// forEachKey calls inspect with each Redis key that a search for pattern finds. The search ends after
+// forEachKey calls inspect with each Redis key that a search for patterns finds. The search ends after
 // an error or when ctx is canceled, although inspect may still receive the keys that were already fetched.
-func (j *Job) forEachKey(ctx context.Context, pattern *rows.Pattern, inspect func(key string)) error {
+func (j *Job) forEachKey(ctx context.Context, patterns []*rows.Pattern, inspect func(key string)) error {
 	// Walk collects no keys if all are skipped, so it needs no other callbacks.
 	inspectAndSkip := func(key string) int {
 		inspect(key)
 		return source.SkipKey
 	}
-	return j.Redis.Walk(ctx, []*rows.Pattern{pattern}, inspectAndSkip, nil, nil)
+	return j.Redis.Walk(ctx, patterns, inspectAndSkip, nil, nil)
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
@@ -38,14 +37,13 @@ func (j *Job) Survey(ctx context.Context, known []string) *Survey {
 		IsAmbiguous: make(map[*route.Route]bool),
 	}
 	readers := j.Routes.Readers()
-	inspect := func(key string) int {
+	inspect := func(key string) {
 		if reader, _ := j.Routes.Match(key); reader != nil {
 			s.addKey(reader, key)
 		} else if !j.Routes.IsChangedSet(key) && !j.Routes.IsExcepted(key) {
 			s.addSimilar(readers, key)
 		}
 		s.addPrefix(key)
-		return source.SkipKey
 	}
 	for _, key := range known {
 		inspect(key)
@@ -63,7 +61,7 @@ func (j *Job) Survey(ctx context.Context, known []string) *Survey {
 	}
 	ctx, stop := LimitSearch(ctx, MaxSearch)
 	defer stop()
-	scanErr := j.Redis.Walk(ctx, patterns, inspect, nil, nil)
+	scanErr := j.forEachKey(ctx, patterns, inspect)
 
 	s.Err = cmp.Or(fixedErr, context.Cause(ctx), scanErr)
 	return s
@@ -96,19 +94,5 @@ func (s *Survey) addPrefix(key string) {
 
 // WithSurvey returns the same job, except that FindSomeKeys answers from s instead of scanning for each mapping.
 func (j *Job) WithSurvey(s *Survey) *Job {
-	return &Job{
-		Name:     j.Name,
-		Batch:    j.Batch,
-		Interval: j.Interval,
-		Log:      j.Log,
-		Command:  j.Command,
-		Routes:   j.Routes,
-		Redis:    j.Redis,
-		Readers:  j.Readers,
-		Ledger:   j.Ledger,
-		Keys:     j.Keys,
-		survey:   s,
-
-		IsFromFile: j.IsFromFile,
-	}
+	return &Job{Config: j.Config, survey: s}
 }
