@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -73,10 +74,7 @@ func (r *Route) prefixPattern() *rows.Pattern {
 
 // Patterns returns the additional patterns that a scan must search for to find unmatched and similar keys.
 func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
-	var patterns []*rows.Pattern
-	for _, r := range u.counted {
-		patterns = append(patterns, r.prefixPattern())
-	}
+	patterns := lists.Map(u.counted, (*Route).prefixPattern)
 	for _, r := range u.needAdvice {
 		patterns = append(patterns, SimilarPattern(r.Mapper.Keys))
 	}
@@ -87,9 +85,10 @@ func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
 func (u *UnmatchedKeys) Add(key string) {
 	u.collectAdvice(key)
 
-	r, ok := u.candidateFor(key)
-	if ok && !isOwnKey(key, r.OwnPrefix) {
-		u.count(r, key)
+	// The first candidate that matches has the longest prefix.
+	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.keyPrefix()) })
+	if i >= 0 && !isOwnKey(key, u.candidates[i].OwnPrefix) {
+		u.count(u.candidates[i], key)
 	}
 }
 
@@ -102,16 +101,6 @@ func (u *UnmatchedKeys) collectAdvice(key string) {
 			u.advice[r] = r.AdviseSimilar(key)
 		}
 	}
-}
-
-// candidateFor returns the candidate with the longest prefix that key begins with.
-func (u *UnmatchedKeys) candidateFor(key string) (*Route, bool) {
-	for _, r := range u.candidates {
-		if strings.HasPrefix(key, r.keyPrefix()) {
-			return r, true
-		}
-	}
-	return nil, false
 }
 
 // count adds key to the unmatched keys of r.
