@@ -33,7 +33,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		return failure(ctx, err)
 	}
 
-	conn, err := dialOrAbandon(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
+	conn, err := c.dialOrAbandon(ctx)
 	if err != nil {
 		return failure(ctx, err)
 	}

@@ -14,7 +14,7 @@ var _ lockkeeper.Watcher = (*Conn)(nil)
 
 // Watch implements lockkeeper.Watcher. Like Listen, it dials a connection outside the pool.
 func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
-	conn, err := dialOrAbandon(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
+	conn, err := c.dialOrAbandon(ctx)
 	if err != nil {
 		return failure(ctx, err)
 	}

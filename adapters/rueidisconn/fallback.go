@@ -36,8 +36,8 @@ func (d *dedicated) release() {
 	}
 }
 
-// isOpen reports whether requests use the fallback connection. f may be nil.
-func (f *fallbackConn) isOpen() bool { return f != nil && f.current.Load() != nil }
+// isOpen reports whether requests use the fallback connection.
+func (f *fallbackConn) isOpen() bool { return f.current.Load() != nil }
 
 // open replaces the current connection with a new one.
 func (f *fallbackConn) open() {
@@ -57,7 +57,7 @@ func (f *fallbackConn) giveUp(conn *dedicated) {
 	}
 }
 
-// do runs a command on the current connection.
+// do runs a command on the fallback connection if it is open, and on a shared one otherwise.
 func (f *fallbackConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
 	conn := f.current.Load()
 	if conn == nil {
@@ -76,7 +76,7 @@ func (f *fallbackConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.Re
 	return result
 }
 
-// doMulti runs a pipeline on the current connection.
+// doMulti is like do, for a pipeline.
 func (f *fallbackConn) doMulti(ctx context.Context, cmds ...rueidis.Completed) []rueidis.RedisResult {
 	conn := f.current.Load()
 	if conn == nil {
@@ -108,10 +108,6 @@ func (f *fallbackConn) closeIfIdle(conn *dedicated) {
 
 // CloseIdleConnections closes the Conn's fallback connection, if it has one.
 func (c *Conn) CloseIdleConnections() {
-	if c.fallback == nil {
-		return
-	}
-
 	if conn := c.fallback.current.Swap(nil); conn != nil {
 		conn.release()
 	}

@@ -18,9 +18,6 @@ import (
 // pingEvery is both the interval and the timeout of a subscription's pings.
 const pingEvery = 3 * time.Second
 
-// linger is how long Listen waits for rueidis to end a subscription.
-const linger = 100 * time.Millisecond
-
 // Listen implements lockkeeper.Conn using a dedicated connection, to avoid slowing other requests. It
 // pings the server every 3 s to detect a silently dropped connection, and returns an error if a ping
 // gets no response within 3 s. With RESP2, the subscription uses a second connection that only rueidis
@@ -40,7 +37,6 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	}
 
 	found := c.finder.Found() // before connecting, which may reach the old server
-	subscribed, cancel := context.WithCancel(ctx)
 	s := &subscription{
 		ready:     ready,
 		message:   message,
@@ -50,21 +46,12 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	defer s.end()
 
 	// Run the subscription in a goroutine, because rueidis can ignore the context when connecting and closing.
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-
-		if err := script.Catch(func() error { s.run(subscribed, c, channel, found); return nil }); err != nil {
+	stop := script.StartSubscription(ctx, func(ctx context.Context) {
+		if err := script.Catch(func() error { s.run(ctx, c, channel, found); return nil }); err != nil {
 			s.fail(err)
 		}
-	}()
-	defer func() {
-		cancel()
-		select {
-		case <-ended:
-		case <-time.After(linger):
-		}
-	}()
+	})
+	defer stop()
 
 	confirmed, moved := s.confirmed, found
 	for {
@@ -203,14 +190,12 @@ func (s *subscription) run(ctx context.Context, c *Conn, channel string, found <
 	}
 }
 
+var errSubscriptionEnded = errors.New("the subscription has ended")
+
 // fail reports to Listen why the subscription ended. Only the first error is kept.
 func (s *subscription) fail(err error) {
-	if err == nil {
-		err = errors.New("the subscription has ended")
-	}
-
 	select {
-	case s.failed <- err:
+	case s.failed <- cmp.Or(err, errSubscriptionEnded):
 	default:
 	}
 }

@@ -26,7 +26,7 @@ type Conn struct {
 	client   rueidis.Client
 	ping     time.Duration
 	finder   script.Finder
-	fallback *fallbackConn // nil for clients with more than one address
+	fallback *fallbackConn // never opened for clients with more than one address
 
 	switchover *script.Switchover // nil for clients with more than one address
 
@@ -56,11 +56,10 @@ var (
 // call also outlasts its deadline if an unresponsive connection has a full queue, so don't set
 // ClientOption.RingScaleEachConn below its default.
 func New(client rueidis.Client) *Conn {
-	c := &Conn{client: client, ping: pingEvery}
+	c := &Conn{client: client, ping: pingEvery, fallback: &fallbackConn{client: client}}
 	described := c.describeServer()
 	switch client.Mode() {
 	case rueidis.ClientModeStandalone:
-		c.fallback = &fallbackConn{client: client}
 		c.switchover = c.newSwitchover()
 		described.Ping, described.Bypass = c.pingOnNewConnection, c.bypassSharedConnections
 	case rueidis.ClientModeCluster:
@@ -82,20 +81,12 @@ func (c *Conn) OneServer() bool { return c.client.Mode() != rueidis.ClientModeCl
 
 // EvalSha implements lockkeeper.Conn.
 func (c *Conn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	return c.do(ctx, firstOf(keys), c.client.B().Evalsha().Sha1(sha).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
+	return c.do(ctx, script.FirstKey(keys), c.client.B().Evalsha().Sha1(sha).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
 }
 
 // Eval implements lockkeeper.Conn.
 func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	return c.do(ctx, firstOf(keys), c.client.B().Eval().Script(src).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
-}
-
-func firstOf(keys []string) string {
-	if len(keys) == 0 {
-		return ""
-	}
-
-	return keys[0]
+	return c.do(ctx, script.FirstKey(keys), c.client.B().Eval().Script(src).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
 }
 
 // A request is a command with the Conn that sends it.
@@ -122,7 +113,7 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 	c := r.conn
 	defer c.finder.WatchRequest()()
 
-	result := c.doOnConnection(ctx, r.cmd)
+	result := c.fallback.do(ctx, r.cmd)
 	if script.DialError(result.NonRedisError()) != nil && !c.OneServer() {
 		result = c.redirected(ctx, r.cmd.Pin())
 	}
@@ -141,13 +132,4 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 // a failover, but in that case the next request gets a new connection.
 func (c *Conn) isClosed(ctx context.Context, key string) bool {
 	return errors.Is(c.client.Do(ctx, c.pingCommand(key).Build()).NonRedisError(), rueidis.ErrClosing)
-}
-
-// doOnConnection runs a command on the fallback connection if it is open, and on a shared one otherwise.
-func (c *Conn) doOnConnection(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
-	if c.fallback.isOpen() {
-		return c.fallback.do(ctx, cmd)
-	}
-
-	return c.client.Do(ctx, cmd)
 }

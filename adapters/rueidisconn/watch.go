@@ -1,8 +1,8 @@
 package rueidisconn
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/redis/rueidis"
@@ -58,11 +58,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 		err = context.Cause(watching)
 	}
 
-	if err == nil {
-		err = errors.New("the subscription has ended")
-	}
-
-	return failure(ctx, err)
+	return failure(ctx, cmp.Or(err, errSubscriptionEnded))
 }
 
 // subscribe begins a watch, and returns the channel on which rueidis reports a broken connection.

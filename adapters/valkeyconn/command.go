@@ -23,14 +23,9 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		cmds[i] = c.client.B().Arbitrary(command.Head...).Keys(command.Key).Args(command.Tail...).Build()
 	}
 
-	doMulti := c.client.DoMulti
-	if c.fallback.isOpen() {
-		doMulti = c.fallback.doMulti
-	}
-
 	var results []valkey.ValkeyResult
 	err := script.RunOrAbandon(ctx, func() error {
-		results = doMulti(ctx, cmds...)
+		results = c.fallback.doMulti(ctx, cmds...)
 		for _, result := range results {
 			if err := result.NonValkeyError(); err != nil {
 				return err

@@ -38,8 +38,8 @@ func (d *dedicated) release() {
 	}
 }
 
-// isOpen reports whether requests use the fallback connection. f may be nil.
-func (f *fallbackConn) isOpen() bool { return f != nil && f.current.Load() != nil }
+// isOpen reports whether requests use the fallback connection.
+func (f *fallbackConn) isOpen() bool { return f.current.Load() != nil }
 
 // open replaces the current connection with a new one.
 func (f *fallbackConn) open() {
@@ -59,7 +59,7 @@ func (f *fallbackConn) giveUp(conn *dedicated) {
 	}
 }
 
-// do runs a command on the current connection.
+// do runs a command on the fallback connection if it is open, and on a shared one otherwise.
 func (f *fallbackConn) do(ctx context.Context, cmd valkey.Completed) valkey.ValkeyResult {
 	conn := f.current.Load()
 	if conn == nil {
@@ -78,7 +78,7 @@ func (f *fallbackConn) do(ctx context.Context, cmd valkey.Completed) valkey.Valk
 	return result
 }
 
-// doMulti runs a pipeline on the current connection.
+// doMulti is like do, for a pipeline.
 func (f *fallbackConn) doMulti(ctx context.Context, cmds ...valkey.Completed) []valkey.ValkeyResult {
 	conn := f.current.Load()
 	if conn == nil {
@@ -110,10 +110,6 @@ func (f *fallbackConn) closeIfIdle(conn *dedicated) {
 
 // CloseIdleConnections closes the Conn's fallback connection, if it has one.
 func (c *Conn) CloseIdleConnections() {
-	if c.fallback == nil {
-		return
-	}
-
 	if conn := c.fallback.current.Swap(nil); conn != nil {
 		conn.release()
 	}

@@ -119,14 +119,9 @@ func (c *Conn) closeLastPooled(ctx context.Context) {
 
 // waitCommands returns a command for each call, followed by WAIT.
 func waitCommands(conn valkey.CommandClient, r breaker.WaitRequest) []valkey.Completed {
-	verb := "EVAL"
-	if r.IsDigest {
-		verb = "EVALSHA"
-	}
-
 	commands := make([]valkey.Completed, 0, len(r.Calls)+1)
 	for i, call := range r.Calls {
-		eval := conn.B().Arbitrary(verb, r.Script, strconv.Itoa(len(call.Keys)))
+		eval := conn.B().Arbitrary(r.Command(), r.Script, strconv.Itoa(len(call.Keys)))
 		if i == 0 {
 			eval = eval.Keys(call.Keys...)
 		} else { // a dedicated client panics at keys of a second slot, so leave the check to Redis

@@ -3,8 +3,8 @@
 package valkeyconn
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/valkey-io/valkey-go"
@@ -60,11 +60,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 		err = context.Cause(watching)
 	}
 
-	if err == nil {
-		err = errors.New("the subscription has ended")
-	}
-
-	return failure(ctx, err)
+	return failure(ctx, cmp.Or(err, errSubscriptionEnded))
 }
 
 // subscribe begins a watch, and returns the channel on which valkey-go reports a broken connection.

@@ -51,6 +51,15 @@ func NewWaitRequest(src string, keys, args []string, replicas int, timeout time.
 // Key returns the key that selects the server.
 func (r WaitRequest) Key() string { return r.Calls[0].Keys[0] }
 
+// Command returns the Redis command that runs the script.
+func (r WaitRequest) Command() string {
+	if r.IsDigest {
+		return "EVALSHA"
+	}
+
+	return "EVAL"
+}
+
 // Reply returns the result of the only call, or that of CollectReplies for several.
 func (r WaitRequest) Reply(result func(i int) (any, error)) (any, error) {
 	if len(r.Calls) == 1 {

@@ -125,13 +125,9 @@ func parseScanReply(reply any) (cursor string, keys []any, ok bool) {
 		return "", nil, false
 	}
 
-	cursor, ok = parts[0].(string)
-	if !ok {
-		return "", nil, false
-	}
-
-	keys, ok = parts[1].([]any)
-	return cursor, keys, ok
+	cursor, hasCursor := parts[0].(string)
+	keys, hasKeys := parts[1].([]any)
+	return cursor, keys, hasCursor && hasKeys
 }
 
 // RunOrAbandon runs f, which calls a Redis client. If ctx is done first, it returns ctx's error and leaves f running in
@@ -153,6 +149,38 @@ func RunOrAbandon(ctx context.Context, f func() error) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// linger is how long StartSubscription waits for a Redis client to end a subscription.
+const linger = 100 * time.Millisecond
+
+// StartSubscription calls run in a goroutine, for a Redis client that can ignore its context. stop cancels the context of
+// run, and waits briefly for it to return.
+func StartSubscription(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+
+		run(ctx)
+	}()
+
+	return func() {
+		cancel()
+		select {
+		case <-ended:
+		case <-time.After(linger):
+		}
+	}
+}
+
+// FirstKey returns the key by which a request is routed, or "" if it has none.
+func FirstKey(keys []string) string {
+	if len(keys) == 0 {
+		return ""
+	}
+
+	return keys[0]
 }
 
 // InvalidationChannel is the channel on which RESP2 connections receive CLIENT TRACKING invalidations.
