@@ -116,17 +116,11 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		}
 
 		return Fail, undo
-	}
-
-	switch r.Status {
-	case Granted:
-		if now < t.terms.Until(sent) {
-			return Obtained, false
-		}
-
-		// The lock was granted, but its validity may be over by now.
+	case r.Status == Granted && now < t.terms.Until(sent):
+		return Obtained, false
+	case r.Status == Granted: // its validity may be over by now
 		return Fail, true
-	case Held:
+	case r.Status == Held:
 		return Fail, undo
 	}
 

@@ -34,10 +34,7 @@ func (u *Unconfirmed) CutOff(now Instant) {
 func (u *Unconfirmed) Failed(now Instant, isLack bool) {
 	u.waited = u.Waited(now)
 	u.changed = now
-	if isLack {
-		u.hasLack = true
-	}
-
+	u.hasLack = u.hasLack || isLack
 	u.open--
 }
 

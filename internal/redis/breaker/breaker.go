@@ -147,12 +147,7 @@ func (b *Breaker) acquire(ctx context.Context, key string) (permit, error) {
 
 // unsent returns the error for a request whose context was done before it could be sent.
 func (b *Breaker) unsent(ctx context.Context, fewReplicas error) error {
-	err := &UnsentError{Err: script.ContextError(ctx, b.client.Name, ctx.Err()), Failure: b.Failure()}
-	if err.Failure == nil {
-		err.Failure = fewReplicas
-	}
-
-	return err
+	return &UnsentError{Err: script.ContextError(ctx, b.client.Name, ctx.Err()), Failure: cmp.Or(b.Failure(), fewReplicas)}
 }
 
 // release returns a request's permit and records its outcome.

@@ -77,13 +77,8 @@ func (v View) chosen(p Primary) Watched {
 // "replica-announced no", but it counts them and can promote them: https://github.com/redis/redis/blob/7.2/redis.conf,
 // "replica-announced"
 func (v View) missesHidden(p Primary) bool {
-	all, haveWrite := int(v.Primary.number("num-slaves")), 0
-	for _, r := range p.Replicas {
-		if r.HasWrite {
-			haveWrite++
-		}
-	}
-
+	all := int(v.Primary.number("num-slaves"))
+	haveWrite := p.count(func(r Replica) bool { return r.HasWrite })
 	return all > len(v.Replicas) && all > haveWrite
 }
 
