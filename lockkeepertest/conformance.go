@@ -60,6 +60,25 @@ func Conformance(t *testing.T, open func(t *testing.T) Fixture) {
 // hangLimit ends the wait for something that would never happen.
 const hangLimit = time.Minute
 
+// receive returns the next value from a channel. If none arrives within hangLimit, it fails the test with this message.
+func receive[T any](t *testing.T, from <-chan T, message string) (value T) {
+	t.Helper()
+	select {
+	case value = <-from:
+	case <-time.After(hangLimit):
+		t.Fatal(message)
+	}
+
+	return value
+}
+
+func wantNoError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // wantPromptEnd checks that a call returns with the error of its context, and does not wait for a timeout of the
 // Redis client. It counts short sleeps instead of reading the clock, so that a stalled process uses up only one.
 func wantPromptEnd(t *testing.T, result <-chan error, want error) {
@@ -195,9 +214,8 @@ func concurrentCalls(t *testing.T, f Fixture) {
 }
 
 func deadlineEndsCall(t *testing.T, f Fixture) {
-	if _, err := eval(t, f, statusScript, nil, nil); err != nil { // connect first
-		t.Fatal(err)
-	}
+	_, err := eval(t, f, statusScript, nil, nil) // connect first
+	wantNoError(t, err)
 
 	f.Swallow()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -250,19 +268,14 @@ func listenDelivers(t *testing.T, f Fixture) {
 	defer cancel()
 
 	for i := range 50 {
-		if _, err := eval(t, f, "return redis.call('PUBLISH', KEYS[1], ARGV[1])", []string{"channel"}, []string{fmt.Sprint("m", i)}); err != nil {
-			t.Fatal(err)
-		}
+		_, err := eval(t, f, "return redis.call('PUBLISH', KEYS[1], ARGV[1])", []string{"channel"}, []string{fmt.Sprint("m", i)})
+		wantNoError(t, err)
 	}
 
 	for i := range 50 {
-		select {
-		case got := <-messages:
-			if got != fmt.Sprint("m", i) {
-				t.Fatalf("message %d is %q", i, got)
-			}
-		case <-time.After(hangLimit):
-			t.Fatalf("message %d did not come", i)
+		got := receive(t, messages, fmt.Sprintf("message %d did not come", i))
+		if got != fmt.Sprint("m", i) {
+			t.Fatalf("message %d is %q", i, got)
 		}
 	}
 }
@@ -278,12 +291,8 @@ func listenReturnsWhenCut(t *testing.T, f Fixture) {
 	defer cancel()
 
 	f.Cut()
-	select {
-	case err := <-result:
-		if err == nil {
-			t.Error("Listen returned nil after its connection broke")
-		}
-	case <-time.After(hangLimit):
-		t.Fatal("Listen did not notice that its connection broke")
+	err := receive(t, result, "Listen did not notice that its connection broke")
+	if err == nil {
+		t.Error("Listen returned nil after its connection broke")
 	}
 }

@@ -29,9 +29,7 @@ func lockCases() []conformanceCase {
 func client(t *testing.T, conn lockkeeper.Conn, ttl time.Duration) *lockkeeper.Client {
 	t.Helper()
 	c, err := lockkeeper.New(conn, lockkeeper.Config{TTL: ttl})
-	if err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, err)
 
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
@@ -47,10 +45,7 @@ func client(t *testing.T, conn lockkeeper.Conn, ttl time.Duration) *lockkeeper.C
 func try(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.Lease {
 	t.Helper()
 	lease, err := c.Mutex(name).Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-
+	wantNoError(t, err)
 	return lease
 }
 
@@ -59,10 +54,7 @@ func try(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.Lease {
 func reacquire(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.Lease {
 	t.Helper()
 	lease, err := c.Mutex(name, lockkeeper.WithMaxWait(hangLimit)).Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-
+	wantNoError(t, err)
 	return lease
 }
 
@@ -85,21 +77,14 @@ func lockExcludes(t *testing.T, f Fixture) {
 		t.Errorf("held error %+v does not name the holder", held)
 	}
 
-	if err := lease.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-
-	if err := reacquire(t, b, "orders").Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, lease.Release(t.Context()))
+	wantNoError(t, reacquire(t, b, "orders").Release(t.Context()))
 }
 
 func lockIsRenewed(t *testing.T, f Fixture) {
 	a, b := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
 	lease := try(t, a, "orders")
-	if err := lease.Extend(t.Context(), 2*time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, lease.Extend(t.Context(), 2*time.Hour))
 
 	if left := wantHeld(t, b, "orders").Left; left <= time.Hour {
 		t.Errorf("after a renewal for two hours, the lock has %s left", left)
@@ -111,16 +96,10 @@ func lockExpires(t *testing.T, f Fixture) {
 	a := client(t, f.Conn, ttl)
 	start := time.Now()
 	lease, err := a.Mutex("orders", lockkeeper.WithMaxWait(hangLimit)).Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, err)
 
 	f.Swallow()
-	select {
-	case <-lease.Done():
-	case <-time.After(hangLimit):
-		t.Fatal("the lease outlived its TTL without a renewal")
-	}
+	receive(t, lease.Done(), "the lease outlived its TTL without a renewal")
 
 	if _, ok := f.Get("lockkeeper:orders"); !ok && time.Since(start) < ttl {
 		t.Error("the key expired before the lease ended")
@@ -147,18 +126,8 @@ func waiterIsWoken(t *testing.T, f Fixture) {
 		q, err := a.Queue(t.Context(), "orders", 5)
 		return err == nil && q.Held && q.Length == 1 && len(q.Waiters) == 1 && q.Waiters[0].Left > 0
 	})
-	if err := lease.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-
-	select {
-	case err := <-got:
-		if err != nil {
-			t.Fatal(err)
-		}
-	case <-time.After(hangLimit):
-		t.Fatal("the waiter was not woken")
-	}
+	wantNoError(t, lease.Release(t.Context()))
+	wantNoError(t, receive(t, got, "the waiter was not woken"))
 }
 
 // waitFor waits until a condition holds.
@@ -183,9 +152,7 @@ func fencesGrow(t *testing.T, f Fixture) {
 		}
 
 		last = lease.Fence()
-		if err := lease.Release(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		wantNoError(t, lease.Release(t.Context()))
 	}
 }
 
@@ -219,9 +186,7 @@ func breakByFence(t *testing.T, f Fixture) {
 		t.Errorf("break by another fence: got %v; want ErrHeld", err)
 	}
 
-	if err := c.Break(t.Context(), "orders", lease.Fence()); err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, c.Break(t.Context(), "orders", lease.Fence()))
 
 	if err := c.Break(t.Context(), "orders", lease.Fence()); !errors.Is(err, lockkeeper.ErrNotHeld) {
 		t.Errorf("break of a free lock: got %v; want ErrNotHeld", err)
@@ -240,10 +205,7 @@ func listLocks(t *testing.T, f Fixture) {
 
 	found := make(map[string]lockkeeper.State)
 	for s, err := range c.List(t.Context(), "a:*") {
-		if err != nil {
-			t.Fatal(err)
-		}
-
+		wantNoError(t, err)
 		found[s.Name] = s
 	}
 
@@ -275,9 +237,7 @@ func semaphoreCounts(t *testing.T, f Fixture) {
 
 	for _, lease := range leases {
 		wantHeld(t, c, "exports")
-		if err := errors.Join(lease.Extend(t.Context(), 2*time.Hour), lease.Release(t.Context())); err != nil {
-			t.Fatal(err)
-		}
+		wantNoError(t, errors.Join(lease.Extend(t.Context(), 2*time.Hour), lease.Release(t.Context())))
 	}
 
 	reacquire(t, c, "exports")
@@ -286,14 +246,10 @@ func semaphoreCounts(t *testing.T, f Fixture) {
 func ticketIsAdopted(t *testing.T, f Fixture) {
 	a, b := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
 	ticket, err := try(t, a, "{cart}").Pass(t.Context(), time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, err)
 
 	lease, err := b.Adopt(t.Context(), ticket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, err)
 
 	if _, err := a.Adopt(t.Context(), ticket); !errors.Is(err, lockkeeper.ErrLost) {
 		t.Errorf("a second Adopt: got %v, want ErrLost", err)
@@ -321,9 +277,7 @@ func closeWaitsForWork(t *testing.T, f Fixture) {
 	})
 	wantHeld(t, next, "orders")
 	cancel()
-	if err := <-closed; err != nil {
-		t.Fatal(err)
-	}
+	wantNoError(t, <-closed)
 
 	try(t, next, "orders")
 }
