@@ -103,27 +103,19 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 
 	for {
 		parts, lost, err := l.acquireParts(ctx, mode, busy)
-		partWasLost := errors.Is(lost, ErrLost)
-		if err == nil {
-			if lost == nil {
-				return l.combineParts(parts), nil
-			}
-
-			if partWasLost && mode.waits && ctx.Err() != nil { // no time is left to start over
-				return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
-			}
+		if err == nil && lost == nil {
+			return l.combineParts(parts), nil
 		}
 
-		if !partWasLost || ctx.Err() != nil { // start over only if a part was lost
-			if err != nil {
-				return nil, err
-			}
-
+		switch isDone := ctx.Err() != nil; {
+		case !errors.Is(lost, ErrLost): // start over only if a part was lost
+			return nil, cmp.Or(err, lost)
+		case isDone && err != nil:
+			return nil, err
+		case !mode.waits:
 			return nil, lost
-		}
-
-		if !mode.waits {
-			return nil, lost
+		case isDone: // no time is left to start over
+			return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
 		}
 
 		l.c.cfg.Logger.Info("lost a lock while waiting for the others; retrying", "name", l.name, "error", lost)
@@ -470,19 +462,9 @@ func sendCombinedRelease(ctx context.Context, releases []*release) {
 		reply, err = lockproto.ReadReleaseAll(raw, len(releases))
 	}
 
-	if err != nil {
-		for _, r := range releases {
-			r.wasCombined = true
-			r.combinedErr = err
-		}
-
-		return
-	}
-
 	for i, r := range releases {
-		if reply.IsReleased(i) {
-			r.wasCombined = true
-		}
+		r.wasCombined = err != nil || reply.IsReleased(i)
+		r.combinedErr = err
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
@@ -56,7 +57,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 			term = lease
 			return lead(ctx, lease)
 		})
-		if c := e.lock.c; term == nil && errors.Is(err, ErrQueueFull) && c.clock.SleepUntil(ctx, c.clock.Now().Add(observeEvery)) == nil {
+		if term == nil && errors.Is(err, ErrQueueFull) && backoff.Sleep(ctx, observeEvery, nil) == nil {
 			continue
 		}
 
@@ -130,8 +131,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 				}
 			}
 
-			c := e.lock.c
-			if c.clock.SleepUntil(ctx, c.clock.Now().Add(observeEvery)) != nil {
+			if backoff.Sleep(ctx, observeEvery, nil) != nil {
 				return
 			}
 		}

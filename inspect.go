@@ -217,15 +217,9 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 		return err
 	case !fence.Valid():
 		return invalidf("0 is not a valid fencing token: pass the one that Inspect returns")
-	case c.isClosed():
-		return ErrClosed
 	}
 
-	if err := checkContext(ctx); err != nil {
-		return unavailable("break", name, err)
-	}
-
-	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.Break{Keys: &keys, Fence: uint64(fence)}.Encode(c.scripts))
+	raw, err := c.sendIfOpen(ctx, lockproto.Break{Keys: &keys, Fence: uint64(fence)}.Encode(c.scripts))
 	if err != nil {
 		return unavailable("break", name, err)
 	}
@@ -276,8 +270,8 @@ func (c *Client) breakHold(ctx context.Context, key string, fence Fence) (bool, 
 	return reply.IsReleased, nil
 }
 
-// states reads the locks with these keys in one request.
-func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
+// sendIfOpen sends the first request of an operator's call, unless the client is closed or ctx is done.
+func (c *Client) sendIfOpen(ctx context.Context, r lockproto.Request) (any, error) {
 	if c.isClosed() {
 		return nil, ErrClosed
 	}
@@ -286,7 +280,12 @@ func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
 		return nil, err
 	}
 
-	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.State{LockKeys: keys}.Encode())
+	return c.send(ctx, c.requestDeadline(ctx), r)
+}
+
+// states reads the locks with these keys in one request.
+func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
+	raw, err := c.sendIfOpen(ctx, lockproto.State{LockKeys: keys}.Encode())
 	if err != nil {
 		return nil, err
 	}
@@ -326,15 +325,7 @@ const maxWaiters = 1000
 
 // queues reads the locks with these keys, and the first waiters of each, in one request.
 func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue, error) {
-	if c.isClosed() {
-		return nil, ErrClosed
-	}
-
-	if err := checkContext(ctx); err != nil {
-		return nil, err
-	}
-
-	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.InspectQueue{LockKeys: locks, MaxWaiters: most}.Encode())
+	raw, err := c.sendIfOpen(ctx, lockproto.InspectQueue{LockKeys: locks, MaxWaiters: most}.Encode())
 	if err != nil {
 		return nil, err
 	}

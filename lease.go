@@ -176,14 +176,11 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 	b := &boundContext{lease: l}
 	inner, cancel := b.parent.WithCancelCause(parent)
 	b.Context, b.cancel = inner, cancel
-	if err := l.Err(); err != nil {
-		cancel(err)
-		return b, func() {}
-	}
-
+	err := l.Err()
 	c := l.lock.c
 	c.mu.Lock()
-	if err := l.err; err != nil { // it ended after the call of Err
+	err = cmp.Or(err, l.err) // it may have ended after the call of Err
+	if err != nil {
 		c.mu.Unlock()
 		cancel(err)
 		return b, func() {}

@@ -1,6 +1,7 @@
 package lockkeeper
 
 import (
+	"cmp"
 	"crypto/rand"
 	"time"
 
@@ -111,9 +112,7 @@ func (l *Lock) holdLimit() core.HoldLimit {
 
 // fail keeps the first error.
 func (l *Lock) fail(err error) {
-	if l.err == nil {
-		l.err = err
-	}
+	l.err = cmp.Or(l.err, err)
 }
 
 // lockOfKey describes a lock by its key alone.

@@ -17,12 +17,8 @@ import (
 func withReentry(obtain obtainFunc) obtainFunc {
 	return func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		lease, err := l.reenter(ctx, mode)
-		if err != nil {
+		if lease != nil || err != nil {
 			return lease, err
-		}
-
-		if lease != nil {
-			return lease, nil
 		}
 
 		if err := checkContext(ctx); err != nil { // it may have been canceled with the outer lease

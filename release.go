@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
@@ -388,19 +387,10 @@ func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Un
 	c := h.lock.c
 	key := h.lock.key()
 	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered)}
-	p.atEnd = p.remove
+	p.atEnd = func() { removeFromList(c.pendingReleases, key, p) }
 	c.pendingReleases[key] = append(c.pendingReleases[key], p)
 	c.startUndoLocked(p.undo)
 	return p
-}
-
-func (p *pendingRelease) remove() {
-	c := p.lock.c
-	key := p.lock.key()
-	c.pendingReleases[key] = slices.DeleteFunc(c.pendingReleases[key], func(other *pendingRelease) bool { return other == p })
-	if len(c.pendingReleases[key]) == 0 {
-		delete(c.pendingReleases, key)
-	}
 }
 
 // releasesPromisedUntil returns the latest promisedUntil of the pending releases.

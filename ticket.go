@@ -385,15 +385,11 @@ type ticketSource struct{ owner string }
 func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, a lockproto.Acquire) (any, error) {
 	adopt := lockproto.Transfer{Keys: a.Keys, From: s.owner, To: a.Owner, TTL: a.TTL, Label: a.Label, NotAfter: a.NotAfter}
 	reply, err := l.c.send(ctx, deadline, adopt.Encode(l.c.scripts))
-	if err != nil {
-		return reply, err
-	}
-
-	if lockproto.IsGone(reply) {
+	if err == nil && lockproto.IsGone(reply) {
 		return nil, &LostError{Name: l.name, Reason: "its ticket has expired or was adopted before, or the lock was broken"}
 	}
 
-	return reply, nil
+	return reply, err
 }
 
 func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {
