@@ -1,6 +1,7 @@
 package text
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -131,31 +132,20 @@ const UnknownUser = "an unknown user"
 
 // Thousands formats n with commas as thousands separators.
 func Thousands(n int) string {
-	digits := strconv.Itoa(n)
 	if n < 0 {
 		return "-" + Thousands(-n)
 	}
 
-	var b strings.Builder
-	for i, d := range digits {
-		if i > 0 && (len(digits)-i)%3 == 0 {
-			b.WriteByte(',')
-		}
-
-		b.WriteRune(d)
+	digits := strconv.Itoa(n)
+	for i := len(digits) - 3; i > 0; i -= 3 {
+		digits = digits[:i] + "," + digits[i:]
 	}
 
-	return b.String()
+	return digits
 }
 
 // OrDash returns s, or "-" for an empty table cell.
-func OrDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-
-	return s
-}
+func OrDash(s string) string { return cmp.Or(s, "-") }
 
 // FirstFree returns the first name that isn't in taken, ignoring case. If all are taken, it adds a numeric suffix to
 // the last one.
