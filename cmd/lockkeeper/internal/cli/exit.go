@@ -38,13 +38,8 @@ func exitHelp() string {
 		ExitOK, ExitFailed, ExitUsage, ExitUnavailable, ExitTimeout, ExitLost, child.CodeCannotRun, child.CodeNotFound)
 }
 
-// A usageError reports an invalid command line, environment variable or file.
-type usageError struct{ error }
-
-func (e usageError) Unwrap() error { return e.error }
-
 // Usagef formats an error about an invalid command line, environment variable or file.
-func Usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+func Usagef(format string, args ...any) error { return Exit(ExitUsage, fmt.Errorf(format, args...)) }
 
 // An unavailableError means that Redis or the database is unreachable or rejected a request.
 type unavailableError struct{ error }
@@ -57,11 +52,8 @@ func Unavailable(err error) error { return unavailableError{err} }
 // IsUnavailable reports whether err was marked by Unavailable.
 func IsUnavailable(err error) bool { return errors.As(err, new(unavailableError)) }
 
-// A timeoutError means that --timeout expired.
-type timeoutError struct{ error }
-
 // Timeout marks err as an expired --timeout, which exits with ExitTimeout.
-func Timeout(err error) error { return timeoutError{err} }
+func Timeout(err error) error { return Exit(ExitTimeout, err) }
 
 // A codedError carries an explicit exit code.
 type codedError struct {
@@ -84,22 +76,16 @@ func (e codedError) Unwrap() error { return e.error }
 
 // ExitCode returns the exit code for a command's error.
 func ExitCode(err error) int {
-	var usage usageError
-	var file *config.Errors
-	var timeout timeoutError
 	var coded codedError
 	switch {
 	case err == nil:
 		return ExitOK
 	case errors.As(err, &coded):
 		return coded.code
-	case errors.As(err, &usage), errors.As(err, &file),
-		errors.Is(err, sqlopen.ErrURL), errors.Is(err, lockkeeper.ErrInvalid):
+	case errors.As(err, new(*config.Errors)), errors.Is(err, sqlopen.ErrURL), errors.Is(err, lockkeeper.ErrInvalid):
 		return ExitUsage
 	case IsUnavailable(err), errors.Is(err, lockkeeper.ErrUnavailable):
 		return ExitUnavailable
-	case errors.As(err, &timeout):
-		return ExitTimeout
 	}
 
 	return ExitFailed
