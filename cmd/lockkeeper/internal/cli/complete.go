@@ -39,14 +39,10 @@ func limitFileCompletion(c *cobra.Command) {
 	if c.ValidArgsFunction == nil && c.ValidArgs == nil && !takesFiles {
 		c.ValidArgsFunction = cobra.NoFileCompletions
 	}
-
-	for _, sub := range c.Commands() {
-		limitFileCompletion(sub)
-	}
 }
 
-// omitShellSyntax keeps c and its subcommands from offering arguments that a shell could run as code. Lock and job names
-// may come from an application's users.
+// omitShellSyntax keeps c from offering arguments that a shell could run as code. Lock and job names may come from an
+// application's users.
 //
 // Cobra's scripts pass the command line to eval, and a completed name isn't always quoted there: fish unquotes earlier
 // arguments, and bash inserts the common prefix of several names as it is.
@@ -56,10 +52,6 @@ func omitShellSyntax(c *cobra.Command) {
 			names, directive := complete(c, args, prefix)
 			return slices.DeleteFunc(names, hasShellSyntax), directive
 		}
-	}
-
-	for _, sub := range c.Commands() {
-		omitShellSyntax(sub)
 	}
 }
 

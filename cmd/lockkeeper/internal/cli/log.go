@@ -3,10 +3,9 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -22,34 +21,21 @@ func (a *App) PlainLog(quiet bool) *slog.Logger {
 		return a.Log
 	}
 
-	return slog.New(&plainHandler{level: a.Log.Handler(), mu: new(sync.Mutex), w: a.Logs})
-}
-
-// terminalLog returns the log handler for a long-running command on a terminal.
-func (a *App) terminalLog(level slog.Handler) slog.Handler {
-	return &plainHandler{level: level, mu: new(sync.Mutex), w: a.Logs, timed: true}
+	return slog.New(&plainHandler{Handler: a.Log.Handler(), w: a.Logs})
 }
 
 // A plainHandler writes records as "lockkeeper: message (name value, name value)". If it is timed, it
 // writes "15:04:05 message (name value)", and names the level of warnings and errors.
 type plainHandler struct {
-	level slog.Handler // decides which levels are logged
-	mu    *sync.Mutex
-	w     io.Writer
-	timed bool
+	slog.Handler // only decides which levels are logged
+
+	w     *AsyncWriter // safe for concurrent use
+	timed bool         // for a long-running command on a terminal
 	attrs []slog.Attr
 }
 
-func (h *plainHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.level.Enabled(ctx, level)
-}
-
 func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
-	attrs := h.attrs[:len(h.attrs):len(h.attrs)]
-	r.Attrs(func(a slog.Attr) bool {
-		attrs = append(attrs, a)
-		return true
-	})
+	attrs := slices.AppendSeq(slices.Clip(h.attrs), r.Attrs)
 
 	words := make([]string, len(attrs))
 	for i, a := range attrs {
@@ -69,9 +55,6 @@ func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
 		line += " (" + strings.Join(words, ", ") + ")"
 	}
 
-	h.mu.Lock()
-	defer h.mu.Unlock()
-
 	_, err := fmt.Fprintln(h.w, text.Line(line))
 	return err
 }
@@ -90,7 +73,7 @@ func readable(v slog.Value) string {
 
 func (h *plainHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	with := *h
-	with.attrs = append(h.attrs[:len(h.attrs):len(h.attrs)], attrs...)
+	with.attrs = slices.Concat(h.attrs, attrs)
 	return &with
 }
 

@@ -26,30 +26,24 @@ func (a *App) manCommand() *cobra.Command {
 				return err
 			}
 
-			return eachCommand(c.Root(), func(c *cobra.Command) error {
-				return os.WriteFile(filepath.Join(args[0], pageName(c)+".1"), []byte(page(c, thisBuild())), 0o644)
-			})
+			for _, c := range Tree(c.Root()) {
+				if !hasPage(c) {
+					continue
+				}
+
+				if err := os.WriteFile(filepath.Join(args[0], pageName(c)+".1"), []byte(page(c, thisBuild())), 0o644); err != nil {
+					return err
+				}
+			}
+
+			return nil
 		},
 	}
 }
 
-// eachCommand calls f for c and, recursively, for its visible subcommands and help topics.
-func eachCommand(c *cobra.Command, f func(*cobra.Command) error) error {
-	if err := f(c); err != nil {
-		return err
-	}
-
-	for _, sub := range c.Commands() {
-		if !sub.IsAvailableCommand() && !sub.IsAdditionalHelpTopicCommand() {
-			continue
-		}
-
-		if err := eachCommand(sub, f); err != nil {
-			return err
-		}
-	}
-
-	return nil
+// hasPage reports whether c is a visible command or a help topic.
+func hasPage(c *cobra.Command) bool {
+	return c.IsAvailableCommand() || c.IsAdditionalHelpTopicCommand()
 }
 
 // pageName returns the name of a command's man page.
@@ -84,7 +78,7 @@ func page(c *cobra.Command, b build) string {
 	if c.HasAvailableSubCommands() {
 		p.WriteString(".SH COMMANDS\n")
 		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() {
+			if hasPage(sub) {
 				fmt.Fprintf(&p, ".TP\n.B %s\n%s\n", roff(sub.Name()), roff(sub.Short))
 				related = append(related, pageName(sub))
 			}

@@ -47,16 +47,12 @@ func MoreFiles(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// recordRepeatedFlags prepares c and its subcommands for warnOfRepeatedFlags.
+// recordRepeatedFlags prepares c for warnOfRepeatedFlags.
 func recordRepeatedFlags(c *cobra.Command) {
 	for _, name := range listLikeFlags {
 		if flag := c.Flags().Lookup(name); flag != nil && flag.Value.Type() == "string" {
 			flag.Value = &recordedValue{Value: flag.Value, flags: c.Flags()}
 		}
-	}
-
-	for _, sub := range c.Commands() {
-		recordRepeatedFlags(sub)
 	}
 }
 

@@ -156,8 +156,7 @@ func (s *Server) probeServer(address string) (urlErr error, responded bool) {
 		urlErr = fmt.Errorf("%s is a Sentinel: use --redis %s", address, s.otherURL(Sentinel, address+"/"+name))
 		return nil
 	})
-	var reply redis.Error
-	return urlErr, err == nil || errors.As(err, &reply)
+	return urlErr, err == nil || errors.As(err, new(redis.Error))
 }
 
 // otherURL returns the URL of an address for another topology.

@@ -9,9 +9,9 @@ import (
 
 // markColors has the colors of the dashboard's icons.
 var markColors = map[monitor.Mark]string{
-	monitor.MarkGood: green,
-	monitor.MarkRun:  green,
-	monitor.MarkNote: yellow,
+	monitor.MarkGood: Green,
+	monitor.MarkRun:  Green,
+	monitor.MarkNote: Yellow,
 	monitor.MarkBad:  Red,
 }
 

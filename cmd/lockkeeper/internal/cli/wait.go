@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
 
 // RequestTimeout bounds one request to Redis.
@@ -13,15 +15,11 @@ const PollInterval = 200 * time.Millisecond
 
 // Sleep waits for d. It returns ctx.Err() if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if backoff.Sleep(ctx, d, nil) != nil {
 		return ctx.Err()
 	}
+
+	return nil
 }
 
 // TimedOut reports whether the deadline of a context has passed. A request can fail because of the
