@@ -53,7 +53,7 @@ func (r *crontabReader) readSettings(c *Command) (name string) {
 		case isSet[key]:
 			r.fail(at, "%s is set twice", key)
 		case key == "name":
-			name, _ = r.text(e)
+			name = r.text(e)
 			r.tryJob(e, schedule.Job{Name: name})
 		case key == "timeout":
 			c.Timeout = r.duration(e, minRunDuration)

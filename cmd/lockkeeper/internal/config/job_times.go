@@ -32,8 +32,8 @@ func (r *reader) jobTimes(c *Command, n *node, o map[string]entry) {
 			r.tryJob(e, schedule.Job{When: c.When, Jitter: c.Jitter})
 		}
 	case "cron":
-		text, ok := r.text(e)
-		if !ok {
+		text := r.text(e)
+		if text == "" {
 			return
 		}
 
@@ -129,8 +129,8 @@ func (r *reader) resolveLocalTime(e entry, local time.Time, zone *time.Location)
 
 // location reads a time zone. On error it returns UTC, so that validation can continue.
 func (r *reader) location(e entry) *time.Location {
-	text, ok := r.text(e)
-	if !ok {
+	text := r.text(e)
+	if text == "" {
 		return time.UTC
 	}
 

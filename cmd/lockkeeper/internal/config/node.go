@@ -52,6 +52,15 @@ func formOf(n *node) form {
 	return isOtherScalar
 }
 
+// itemsOf returns the items of a list, or any other value as the only item.
+func itemsOf(n *node) []*node {
+	if formOf(n) == isList {
+		return n.Content
+	}
+
+	return []*node{n}
+}
+
 // position returns where a node begins.
 func position(n *node) (line, column int) {
 	if n == nil {

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -130,25 +129,18 @@ func Share(text string) (float64, error) {
 // literal returns a string, number or boolean exactly as written, leaving its interpretation to the caller or the
 // column's type.
 func (r *reader) literal(e entry) (string, bool) {
-	text, err := literalOf(e.value)
-	if err != nil {
-		r.fail(e.value, "%s: %s", e.name, err)
-	}
-
-	return text, err == nil
-}
-
-func literalOf(n *node) (string, error) {
-	switch f := formOf(n); f {
+	switch f := formOf(e.value); f {
 	case isText, isLines, isNumber, isBoolean:
-		return n.Value, nil
+		return e.value.Value, true
 	case isNothing:
-		return "", errors.New("expected a string, got null; quote the value or remove it")
+		r.fail(e.value, "%s: expected a string, got null; quote the value or remove it", e.name)
 	case isObject: // such as {id}, or host: in a list
-		return "", fmt.Errorf("expected a string, got %s; put the value in quotes", f)
+		r.fail(e.value, "%s: expected a string, got %s; put the value in quotes", e.name, f)
 	default:
-		return "", fmt.Errorf("expected a string, got %s", f)
+		r.fail(e.value, "%s: expected a string, got %s", e.name, f)
 	}
+
+	return "", false
 }
 
 // literals reads a nonempty list of literals. If once is set, duplicates are errors. example is shown in error
@@ -161,10 +153,9 @@ func (r *reader) literals(e entry, example string, once bool) []string {
 
 	var texts []string
 	for _, n := range e.value.Content {
-		text, err := literalOf(n)
+		text, ok := r.literal(entry{name: e.name, value: n})
 		switch {
-		case err != nil:
-			r.fail(n, "%s: %s", e.name, err)
+		case !ok:
 		case once && slices.Contains(texts, text):
 			r.fail(n, "%s: duplicate value %q", e.name, text)
 		default:
@@ -185,14 +176,13 @@ func (r *reader) word(e entry) string {
 		return "null"
 	}
 
-	text, _ := r.text(e)
-	return text
+	return r.text(e)
 }
 
 // choice reads a value that must be one of two or more choices. It returns "" on error.
 func (r *reader) choice(e entry, choices ...string) string {
-	text, ok := r.text(e)
-	if !ok || slices.Contains(choices, text) {
+	text := r.text(e)
+	if text == "" || slices.Contains(choices, text) {
 		return text
 	}
 

@@ -212,29 +212,20 @@ func (r *reader) requireKeys(n *node, entries map[string]entry, format string, n
 // accepted as names.
 var usualNumber = regexp.MustCompile(`^-?(0|[1-9]\d{0,17})(\.\d+)?$`)
 
-// text returns a string value.
-func (r *reader) text(e entry) (string, bool) {
-	switch f := formOf(e.value); f {
-	case isText:
-		if e.value.Value != "" {
-			return e.value.Value, true
-		}
-
+// text returns a nonempty string value, or "" after recording an error.
+func (r *reader) text(e entry) string {
+	switch f := formOf(e.value); {
+	case f == isText && e.value.Value == "":
 		r.fail(e.value, "%s: must not be empty", e.name)
-	case isNumber, isBoolean:
-		if f == isNumber && !usualNumber.MatchString(e.value.Value) {
-			return e.value.Value, true
-		}
-
+	case f == isText, f == isNumber && !usualNumber.MatchString(e.value.Value):
+		return e.value.Value
+	case f == isNumber, f == isBoolean:
 		r.fail(e.value, "%s: expected a string, got %s; put it in quotes: %q", e.name, f, e.value.Value)
+	case f == isObject && e.value.Style&yaml.FlowStyle != 0: // such as {id}
+		r.fail(e.value, "%s: expected a string, got %s; put the value in quotes", e.name, f)
 	default:
-		hint := ""
-		if f == isObject && e.value.Style&yaml.FlowStyle != 0 { // such as {id}
-			hint = "; put the value in quotes"
-		}
-
-		r.fail(e.value, "%s: expected a string, got %s%s", e.name, f, hint)
+		r.fail(e.value, "%s: expected a string, got %s", e.name, f)
 	}
 
-	return "", false
+	return ""
 }
