@@ -87,18 +87,12 @@ func (r Requirements) And(other Requirements) Requirements {
 }
 
 func union(a, b []string) []string {
-	var all []string
 	seen := make(map[string]bool)
-	for _, list := range [][]string{a, b} {
-		for _, one := range list {
-			if !seen[one] {
-				seen[one] = true
-				all = append(all, one)
-			}
-		}
-	}
-
-	return all
+	return slices.DeleteFunc(slices.Concat(a, b), func(one string) bool {
+		isRepeated := seen[one]
+		seen[one] = true
+		return isRepeated
+	})
 }
 
 // Rule returns an ACL SETUSER command, quoted for the redis-cli prompt, that creates a user with only these permissions
@@ -109,20 +103,12 @@ func (r Requirements) Rule(user string) string {
 		words = slices.Concat(words, []string{"resetchannels"}, patternRights("&", r.Channels))
 	}
 
-	return Grant(user, slices.Concat(words, []string{"-@all"}, r.commandRights(), []string{"+hello", "+ping"}))
+	return Grant(user, slices.Concat(words, []string{"-@all"}, patternRights("+", r.Commands), []string{"+hello", "+ping"}))
 }
 
 // Permissions returns the requirements as ACL SETUSER rules.
 func (r Requirements) Permissions() []string {
-	return slices.Concat(patternRights("~", r.Keys), patternRights("&", r.Channels), r.commandRights())
-}
-
-func (r Requirements) commandRights() (words []string) {
-	for _, command := range r.Commands {
-		words = append(words, "+"+command)
-	}
-
-	return words
+	return slices.Concat(patternRights("~", r.Keys), patternRights("&", r.Channels), patternRights("+", r.Commands))
 }
 
 func patternRights(sign string, patterns []string) (words []string) {

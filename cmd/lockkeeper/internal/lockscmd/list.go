@@ -198,16 +198,10 @@ func (r *lockRun) next() error {
 // take removes and returns up to limit locks in sorted order.
 func (s *lockSorter) take(limit int) (locks []lockkeeper.Queue, err error) {
 	for len(locks) < limit && len(s.runs) > 0 {
-		i := 0
-		for n, run := range s.runs {
-			if s.compare(run.first, s.runs[i].first) < 0 {
-				i = n
-			}
-		}
-
-		locks = append(locks, s.runs[i].first)
-		if err := s.runs[i].next(); errors.Is(err, io.EOF) {
-			s.runs = slices.Delete(s.runs, i, i+1)
+		run := slices.MinFunc(s.runs, func(a, b *lockRun) int { return s.compare(a.first, b.first) })
+		locks = append(locks, run.first)
+		if err := run.next(); errors.Is(err, io.EOF) {
+			s.runs = slices.DeleteFunc(s.runs, func(other *lockRun) bool { return other == run })
 		} else if err != nil {
 			return nil, err
 		}

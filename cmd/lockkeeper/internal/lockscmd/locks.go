@@ -79,7 +79,6 @@ func completeLock(a *cli.App) cli.Completer {
 
 // explain converts a Redis error to a user-facing one, naming any missing key permissions.
 func (c *console) explain(ctx context.Context, err error) error {
-	var reply *lockkeeper.ReplyError
 	if what, ok := errors.AsType[*lockkeeper.UnavailableError](err); ok {
 		err = what.Err // the user already knows which operation failed
 	}
@@ -89,7 +88,7 @@ func (c *console) explain(ctx context.Context, err error) error {
 		return nil
 	case ctx.Err() != nil:
 		return errors.New("interrupted")
-	case errors.As(err, &reply) && script.DeniesKey(reply.Message):
+	case script.DeniesKey(script.ErrorText(err)):
 		if c.isForeign {
 			return cli.Unavailable(fmt.Errorf("%w; grant the Redis user access to the library's keys, such as ~job-lock:*", c.Server.Explain(err)))
 		}
