@@ -24,12 +24,10 @@ in a Go program has only a name. If its lock client has a prefix, pass that with
 
 // addJobCompletion makes the shell offer job names for each command below group whose usage has a JOB argument.
 func addJobCompletion(a *cli.App, group *cobra.Command) {
-	for _, c := range group.Commands() {
+	for _, c := range cli.Tree(group) {
 		if strings.Contains(c.Use, "JOB") {
 			c.ValidArgsFunction = a.CompleteFromRedis(listJobNames)
 		}
-
-		addJobCompletion(a, c)
 	}
 }
 
@@ -103,6 +101,18 @@ func onExistingJob(a *cli.App, c *cobra.Command, job string, run func(context.Co
 
 		return run(ctx, c)
 	})
+}
+
+// runOnJob returns the RunE of a command whose only argument is an existing job, unless it has a config file.
+func runOnJob(a *cli.App, run func(context.Context, *console) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		job, err := onlyJob(c, args)
+		if err != nil {
+			return err
+		}
+
+		return onExistingJob(a, c, job, run)
+	}
 }
 
 // observe sets the console's definition and engine from a job's status.

@@ -123,7 +123,6 @@ func tagRedisError(err error) error {
 // explain attributes err to Redis or the database, and adds advice to Redis errors.
 func (c *console) explain(err error) error {
 	var redisErr redisError
-	var wrongType *flushstate.ChangedTypeError
 	switch {
 	case err == nil:
 		return nil
@@ -131,7 +130,7 @@ func (c *console) explain(err error) error {
 		return c.Server.Explain(redisErr.error)
 	case c.isByName: // there is no database to blame
 		return err
-	case errors.As(err, &wrongType):
+	case errors.As(err, new(*flushstate.ChangedTypeError)):
 		return cli.Unavailable(err)
 	}
 

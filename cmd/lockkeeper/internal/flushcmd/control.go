@@ -46,18 +46,11 @@ the job and why.` + byNameHelp,
 		Example: `  lockkeeper flush pause -f players.yaml --reason "schema migration"
   lockkeeper flush pause players --reason "oversized rows" --table player`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(c *cobra.Command, args []string) error {
-			job, err := onlyJob(c, args)
-			if err != nil {
-				return err
-			}
-
-			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.pause(ctx, p) })
-		},
+		RunE: runOnJob(a, func(ctx context.Context, c *console) error { return c.pause(ctx, p) }),
 	}
 
 	c.Flags().StringVar(&p.Reason, "reason", "", "`text` explaining the pause (required)")
-	addTableFlag(c, &p.Table, "pause only the mappings with this name or `table`")
+	c.Flags().StringVar(&p.Table, "table", "", "pause only the mappings with this name or `table`")
 	c.Flags().StringVar(&p.By, "by", "", "`name` of the person pausing the job (default user@host)")
 	return c
 }
@@ -103,17 +96,10 @@ A restart from a snapshot can cause both halts. You can pass both flags together
 		Example: `  lockkeeper flush resume -f players.yaml
   lockkeeper flush resume players --table player`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(c *cobra.Command, args []string) error {
-			job, err := onlyJob(c, args)
-			if err != nil {
-				return err
-			}
-
-			return onExistingJob(a, c, job, func(ctx context.Context, c *console) error { return c.resume(ctx, table, accepted) })
-		},
+		RunE: runOnJob(a, func(ctx context.Context, c *console) error { return c.resume(ctx, table, accepted) }),
 	}
 
-	addTableFlag(c, &table, "resume only the mappings with this name or `table`")
+	c.Flags().StringVar(&table, "table", "", "resume only the mappings with this name or `table`")
 	c.Flags().BoolVar(&accepted.Empty, "accept-empty", false, "resume after Redis lost data, letting new keys overwrite their rows")
 	c.Flags().BoolVar(&accepted.Restored, "accept-restored", false, "resume after a restore, accepting duplicate or lost entries")
 	return c

@@ -39,7 +39,7 @@ marked so far stay dirty.`,
 		},
 	}
 
-	addTableFlag(c, &table, "resync only the mapping for this `table`")
+	c.Flags().StringVar(&table, "table", "", "resync only the mapping for this `table`")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
