@@ -72,8 +72,8 @@ func (b *board) change(f func()) {
 
 // wait blocks until cond is true. It returns false if the timeout expires or ctx is canceled first.
 func (b *board) wait(ctx context.Context, timeout time.Duration, cond func() bool) bool {
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 
 	for {
 		b.mu.Lock()
@@ -85,8 +85,6 @@ func (b *board) wait(ctx context.Context, timeout time.Duration, cond func() boo
 
 		select {
 		case <-changed:
-		case <-timer.C:
-			return false
 		case <-ctx.Done():
 			return false
 		}

@@ -68,27 +68,13 @@ took over, and a stale write was rejected.`,
 var errDemo = errors.New("the demo failed; see the summary above")
 
 func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
-	o := f.Options
-	o.Screen = a.Stdout
+	f.Screen = a.NewScreen(a.Stdout)
 	if f.json {
-		o.Screen = a.Stderr
+		f.Screen = a.NewScreen(a.Stderr)
 	}
 
-	screen := a.NewScreen(o.Screen)
-	o.Live, o.Color = screen.Live, screen.Color
-	o.Width = func() int {
-		width, _ := screen.Size()
-		return width
-	}
-
-	summary, err := Run(c.Context(), a, o)
-	var database *DatabaseError
-	switch {
-	case errors.Is(err, ErrUsage):
-		return cli.Usagef("%w", err)
-	case errors.As(err, &database):
-		return cli.Unavailable(err)
-	case err != nil:
+	summary, err := Run(c.Context(), a, f.Options)
+	if err != nil {
 		return err
 	}
 

@@ -6,8 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -143,11 +144,10 @@ func parseInput(text []byte) (*dataset, error) {
 		return nil, errors.New("no objects with an id and at least one other field; " + inputForm)
 	}
 
-	for name, kind := range kinds {
-		d.columns = append(d.columns, flush.Column{Name: name, Type: kind})
+	for _, name := range slices.Sorted(maps.Keys(kinds)) {
+		d.columns = append(d.columns, flush.Column{Name: name, Type: kinds[name]})
 	}
 
-	sort.Slice(d.columns, func(i, j int) bool { return d.columns[i].Name < d.columns[j].Name })
 	m := d.mapping("check")
 	return d, m.Check()
 }

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -90,9 +91,7 @@ func build(ctx context.Context, a *cli.App, o *Options) (*environment, error) {
 		return nil, err
 	}
 
-	if s.dbPath = o.DB; s.dbPath == "" {
-		s.dbPath = filepath.Join(s.dir, "demo.db")
-	}
+	s.dbPath = cmp.Or(o.DB, filepath.Join(s.dir, "demo.db"))
 
 	if err := s.connectRedis(ctx); err != nil {
 		return s, err
@@ -143,18 +142,10 @@ func (e *environment) redisName() string {
 	return "Redis at " + e.redis
 }
 
-// A DatabaseError means that the database can't be opened.
-type DatabaseError struct{ Err error }
-
-func (e *DatabaseError) Error() string { return e.Err.Error() }
-
-// Unwrap returns the underlying error.
-func (e *DatabaseError) Unwrap() error { return e.Err }
-
 func (e *environment) connectDB(ctx context.Context) error {
 	db, dialect, err := sqlopen.Open(ctx, "sqlite:"+e.dbPath)
 	if err != nil {
-		return &DatabaseError{err}
+		return cli.Unavailable(err)
 	}
 
 	e.db = db
@@ -252,7 +243,7 @@ func (s *scenario) run(ctx context.Context) (*Summary, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 
-	parts.Go(func() { s.heartbeat.run(watching, func() { end(&unresponsiveError{s.redisName()}) }) })
+	parts.Go(func() { s.heartbeat.run(watching, func() { end(fmt.Errorf("%s %w", s.redisName(), errUnresponsive)) }) })
 
 	sum := &Summary{Redis: s.redis, Database: s.dbPath}
 	sum.fail(s.runWorkload(ctx))
@@ -402,10 +393,6 @@ func (s *scenario) deleteKeys(ctx context.Context) error {
 		if err := s.server.Redis.Unlink(ctx, some...).Err(); err != nil {
 			return fmt.Errorf("delete this run's keys: %w", err)
 		}
-	}
-
-	if s.locks == nil { // so no worker has run
-		return nil
 	}
 
 	err := s.server.Redis.HDel(ctx, flushstate.RegistryKey(s.locks.Prefix()), s.job).Err()

@@ -33,8 +33,7 @@ func options(screen *clitest.SyncBuffer) demo.Options {
 		Workers: 3,
 		Rate:    50,
 		TTL:     2 * time.Second,
-		Screen:  screen,
-		Width:   func() int { return 80 },
+		Screen:  &cli.Screen{Out: screen, Size: func() (int, int) { return 80, 24 }},
 	}
 }
 
@@ -170,7 +169,7 @@ func TestDemoOnRealServerDeletesOnlyItsOwnKeys(t *testing.T) {
 	server.Do(t, "SET", "somebody:else", "1")
 	screen := &clitest.SyncBuffer{}
 	o := options(screen)
-	o.Live, o.Color = true, true
+	o.Screen.Live, o.Screen.Color = true, true
 
 	s := run(t, app(server.URL()), o)
 

@@ -14,12 +14,8 @@ const maxOutage = 10 * time.Second
 // errInterrupted reports that the user interrupted the demo.
 var errInterrupted = errors.New("interrupted; the results were not verified")
 
-// An unresponsiveError reports that the demo was aborted because Redis stopped responding.
-type unresponsiveError struct{ redis string }
-
-func (e *unresponsiveError) Error() string {
-	return fmt.Sprintf("%s has not responded for %g s; the results were not verified", e.redis, maxOutage.Seconds())
-}
+// errUnresponsive reports that the demo was aborted because Redis stopped responding. It follows the server's name.
+var errUnresponsive = fmt.Errorf("has not responded for %g s; the results were not verified", maxOutage.Seconds())
 
 // A heartbeat pings Redis so that the screen can show outages. It aborts the demo after a long one, because
 // everything else would keep waiting.
@@ -82,12 +78,9 @@ func (h *heartbeat) downtime() (time.Duration, error) {
 
 // endedEarly returns why the demo was aborted, or nil.
 func endedEarly(ctx context.Context) error {
-	var silence *unresponsiveError
-	switch {
-	case ctx.Err() == nil:
-		return nil
-	case errors.As(context.Cause(ctx), &silence):
-		return silence
+	cause := context.Cause(ctx)
+	if cause == nil || errors.Is(cause, errUnresponsive) {
+		return cause
 	}
 
 	return errInterrupted

@@ -3,8 +3,9 @@ package demo
 import (
 	"errors"
 	"fmt"
-	"io"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 )
 
 // Options are the settings of a demo.
@@ -18,14 +19,11 @@ type Options struct {
 	Keep    bool          // keep the database and the keys
 	Serve   bool          // also serve the dashboard
 
-	Screen io.Writer  // shows the progress
-	Live   bool       // Screen is a terminal that can be redrawn
-	Color  bool       // Screen supports color
-	Width  func() int // returns the terminal's width
+	Screen *cli.Screen // shows the progress
 }
 
 // ErrUsage means that an option is invalid.
-var ErrUsage = errors.New("demo: invalid options")
+var ErrUsage = cli.Usagef("demo: invalid options")
 
 // Check validates the options.
 func (o *Options) Check() error {

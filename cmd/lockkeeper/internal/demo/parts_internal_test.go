@@ -13,6 +13,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/sql/sqlopen"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -232,7 +233,7 @@ func TestHeartbeatGivesUpAfterTimeout(t *testing.T) {
 
 func TestScreenShowsUnknownBacklogDuringOutage(t *testing.T) {
 	b := newBoard([]string{"a"})
-	env := &environment{redis: "host:1", options: &Options{Width: func() int { return 80 }}}
+	env := &environment{redis: "host:1", options: &Options{}}
 	s := &screen{scenario: &scenario{environment: env, board: b, writer: &writer{}}}
 	r := snapshot{err: errors.New("refused"), downtime: 3200 * time.Millisecond, rows: 7}
 	const want = "Redis at host:1 has been UNRESPONSIVE for 3.2 s (refused)"
@@ -249,7 +250,7 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 		var out strings.Builder
 		b := newBoard([]string{"a"})
 		beat := newHeartbeat(nil)
-		env := &environment{redis: "host:1", options: &Options{Screen: &out}}
+		env := &environment{redis: "host:1", options: &Options{Screen: &cli.Screen{Out: &out}}}
 		s := newScreen(&scenario{environment: env, board: b, heartbeat: beat})
 		ctx, stop := context.WithCancel(t.Context())
 		go s.run(ctx)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
@@ -33,7 +34,7 @@ type snapshot struct {
 // run draws until ctx is canceled, and then once more.
 func (s *screen) run(ctx context.Context) {
 	draw := s.printMessages
-	if s.scenario.options.Live {
+	if s.scenario.options.Screen.Live {
 		draw = s.redraw
 	}
 
@@ -76,10 +77,10 @@ func (s *screen) read() snapshot {
 
 func (s *screen) title() {
 	o := s.scenario.options
-	fmt.Fprintf(o.Screen, "lockkeeper demo: %d workers, one active at a time (lock TTL %s)\n", o.Workers, o.TTL)
-	fmt.Fprintf(o.Screen, "Redis: %s   database: %s\n", s.scenario.redis, s.scenario.dbPath)
+	fmt.Fprintf(o.Screen.Out, "lockkeeper demo: %d workers, one active at a time (lock TTL %s)\n", o.Workers, o.TTL)
+	fmt.Fprintf(o.Screen.Out, "Redis: %s   database: %s\n", s.scenario.redis, s.scenario.dbPath)
 	if s.scenario.dashboardURL != "" {
-		fmt.Fprintf(o.Screen, "Dashboard: %s\n", s.scenario.dashboardURL)
+		fmt.Fprintf(o.Screen.Out, "Dashboard: %s\n", s.scenario.dashboardURL)
 	}
 }
 
@@ -100,7 +101,7 @@ func (s *screen) printMessages() {
 	defer b.mu.Unlock()
 
 	for ; s.printed < len(b.messages); s.printed++ {
-		fmt.Fprintln(s.scenario.options.Screen, b.messages[s.printed])
+		fmt.Fprintln(s.scenario.options.Screen.Out, b.messages[s.printed])
 	}
 }
 
@@ -133,13 +134,13 @@ func (s *screen) frame(r snapshot) {
 		fmt.Fprintf(&out, "\x1b[%dA", s.drawn)
 	}
 
-	width := max(20, s.scenario.options.Width()-1)
+	width, _ := s.scenario.options.Screen.Size()
 	for _, line := range lines {
-		out.WriteString("\r\x1b[K" + s.paint(truncate(line, width)) + "\n")
+		out.WriteString("\r\x1b[K" + s.paint(truncate(line, max(20, width-1))) + "\n")
 	}
 
 	s.drawn = len(lines)
-	_, _ = s.scenario.options.Screen.Write([]byte(out.String())) // the demo continues even without its terminal
+	_, _ = s.scenario.options.Screen.Out.Write([]byte(out.String())) // the demo continues even without its terminal
 }
 
 func (s *screen) lines(r snapshot) []string {
@@ -201,32 +202,20 @@ func gaps(takeovers []Takeover) string {
 }
 
 // truncate shortens a line to the terminal's width, because wrapping would break redrawing.
-func truncate(line string, width int) string {
-	runes := []rune(line)
-	if len(runes) <= width {
-		return line
-	}
-
-	return string(runes[:width])
-}
+func truncate(line string, width int) string { return fmt.Sprintf("%.*s", width, line) }
 
 // paint colors lines that contain certain keywords.
 func (s *screen) paint(line string) string {
 	color := ""
 	switch {
-	case !s.scenario.options.Color:
 	case strings.Contains(line, "REFUSED"), strings.Contains(line, "UNRESPONSIVE"), strings.Contains(line, "KILLED"),
 		strings.Contains(line, "EMPTIED"), strings.Contains(line, " killed  "):
-		color = "\x1b[31m"
+		color = cli.Red
 	case strings.Contains(line, " active "), strings.Contains(line, "took over"), strings.Contains(line, "LOADED"):
-		color = "\x1b[32m"
+		color = cli.Green
 	case strings.Contains(line, "stopped"), strings.Contains(line, "HALTS"):
-		color = "\x1b[33m"
+		color = cli.Yellow
 	}
 
-	if color == "" {
-		return line
-	}
-
-	return color + line + "\x1b[0m"
+	return s.scenario.options.Screen.Paint(color, line)
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,7 +69,7 @@ func runWorker(ctx context.Context, app *cli.App) error {
 		return fmt.Errorf("demo worker: assignment: %w", err)
 	}
 
-	w := &worker{assignment: a, app: app, log: app.Log, out: json.NewEncoder(app.Stdout), resumed: make(chan struct{}, 1)}
+	w := &worker{assignment: a, app: app, out: json.NewEncoder(app.Stdout), resumed: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -95,7 +94,6 @@ func runWorker(ctx context.Context, app *cli.App) error {
 type worker struct {
 	assignment
 	app     *cli.App
-	log     *slog.Logger
 	resumed chan struct{}
 	frozen  atomic.Bool // set from cmdFreeze until the write is rejected; lease loss is ignored meanwhile
 	epoch   int64       // the latest epoch; only the engine accesses it
@@ -130,7 +128,7 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 
-	locks, err := lockkeeper.New(server.Conn, lockkeeper.Config{Prefix: w.app.KeyPrefix(), TTL: w.TTL, Label: w.Name, Logger: cli.WithoutLossWarnings(w.log)})
+	locks, err := lockkeeper.New(server.Conn, lockkeeper.Config{Prefix: w.app.KeyPrefix(), TTL: w.TTL, Label: w.Name, Logger: cli.WithoutLossWarnings(w.app.Log)})
 	if err != nil {
 		return err
 	}
@@ -162,7 +160,7 @@ func (w *worker) engine(ctx context.Context, conn lockkeeper.Conn, db *sql.DB, d
 		Mappings: mappings,
 		Interval: 50 * time.Millisecond,
 		Label:    w.Name,
-		Logger:   w.log,
+		Logger:   w.app.Log,
 		Trace: flush.Trace{
 			Began: func(epoch int64) {
 				w.epoch = epoch

@@ -60,7 +60,7 @@ func (w *writer) churn(ctx context.Context) {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
 
-	for n := 0; ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -68,8 +68,7 @@ func (w *writer) churn(ctx context.Context) {
 		}
 
 		for due := int(time.Since(start).Seconds() * float64(w.rate)); done < due && ctx.Err() == nil; done++ {
-			n++
-			w.mutate(ctx, rand.IntN(len(w.data.records)), n)
+			w.mutate(ctx, rand.IntN(len(w.data.records)), done+1)
 		}
 	}
 }
@@ -115,10 +114,7 @@ func (w *writer) retry(ctx context.Context, count *atomic.Int64, write func() er
 		}
 
 		w.errors.Add(1)
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
+		pause(ctx, 100*time.Millisecond)
 	}
 
 	return false
