@@ -106,12 +106,9 @@ func (e *Elector) lead(ctx context.Context, lease *lockkeeper.Lease) error {
 // it waits for the election, so that a job due at startup isn't skipped by every process.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	if left := startupWait - time.Since(e.began); left > 0 {
-		timer := time.NewTimer(left)
-		defer timer.Stop()
-
 		select {
 		case <-e.elected:
-		case <-timer.C:
+		case <-time.After(left):
 		case <-e.done:
 		case <-ctx.Done():
 		}

@@ -38,12 +38,8 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 	answers := make(chan answer, len(sentinels))
 	for _, sentinel := range sentinels {
 		go func() {
-			var a answer
-			a.err = script.Catch(func() (err error) {
-				a.addr, err = querySentinel(asked, name, sentinel, options)
-				return err
-			})
-			answers <- a
+			addr, err := querySentinel(asked, name, sentinel, options)
+			answers <- answer{addr, err}
 		}()
 	}
 
@@ -83,7 +79,9 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 	return most, nil
 }
 
-func querySentinel(ctx context.Context, name, sentinel string, options []redis.DialOption) (string, error) {
+func querySentinel(ctx context.Context, name, sentinel string, options []redis.DialOption) (_ string, err error) {
+	defer script.Recover(&err)
+
 	conn, err := redis.DialContext(ctx, "tcp", sentinel, options...)
 	if err != nil {
 		return "", fmt.Errorf("the Sentinel at %s: %w", sentinel, err)

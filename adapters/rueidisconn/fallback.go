@@ -120,10 +120,6 @@ func needsReconnect(result rueidis.RedisResult) bool {
 
 func isFromReplica(result rueidis.RedisResult) bool {
 	reply, isReply := rueidis.IsRedisErr(result.Error())
-	if !isReply {
-		return false
-	}
-
 	// Redis 6 wraps a script's READONLY in another error, but it refuses WAIT plainly.
-	return script.IsFromReplica(reply.Error()) || script.IsWaitOnReplica(reply.Error())
+	return isReply && (script.IsFromReplica(reply.Error()) || script.IsWaitOnReplica(reply.Error()))
 }

@@ -122,10 +122,6 @@ func needsReconnect(result valkey.ValkeyResult) bool {
 
 func isFromReplica(result valkey.ValkeyResult) bool {
 	reply, isReply := valkey.IsValkeyErr(result.Error())
-	if !isReply {
-		return false
-	}
-
 	// Redis 6 wraps a script's READONLY in another error, but it refuses WAIT plainly.
-	return script.IsFromReplica(reply.Error()) || script.IsWaitOnReplica(reply.Error())
+	return isReply && (script.IsFromReplica(reply.Error()) || script.IsWaitOnReplica(reply.Error()))
 }
