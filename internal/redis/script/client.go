@@ -59,10 +59,6 @@ func (e *foreignError) As(target any) bool { return errors.As(e.err, target) }
 // DialError returns the dial error in err's chain, or nil. A request that failed to dial was never sent, so it is safe
 // to retry.
 func DialError(err error) *net.OpError {
-	if err == nil {
-		return nil // avoid the allocation of errors.As on the hot path
-	}
-
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return dial
 	}
@@ -73,13 +69,10 @@ func DialError(err error) *net.OpError {
 // Closed reports whether a request failed because its connection was closed, possibly much earlier, while the client
 // was idle. Rueidis also closes a connection when one request times out, and returns that error for all requests on it.
 func Closed(err error) bool {
-	if err == nil {
-		return false
-	}
-
-	var used *net.OpError
-	isReset := errors.As(err, &used) && used.Op != "dial" && !used.Timeout()
-	return isReset || errors.Is(err, io.EOF) || errors.Is(err, ErrConnTimedOut) || errors.As(err, new(*foreignError))
+	used, isOpError := errors.AsType[*net.OpError](err)
+	_, isForeign := errors.AsType[*foreignError](err)
+	isReset := isOpError && used.Op != "dial" && !used.Timeout()
+	return isReset || errors.Is(err, io.EOF) || errors.Is(err, ErrConnTimedOut) || isForeign
 }
 
 // firstScan and maxScan are the COUNT arguments of SCAN. The first page is small, for callers that need few keys. A
