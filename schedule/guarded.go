@@ -99,12 +99,8 @@ func (r *runner) acquireIfDue(ctx context.Context) (*lockkeeper.Lease, error) {
 
 	// The holder is usually running this same tick, so check before joining the wait queue.
 	run, err := r.readPlan(ctx)
-	if err != nil {
+	if err != nil || !run.due(r.cfg.Now()) {
 		return nil, err
-	}
-
-	if !run.due(r.cfg.Now()) {
-		return nil, nil
 	}
 
 	if run.Kind == jobstore.Tick && r.startDeadline() > 0 {

@@ -63,12 +63,8 @@ func (r *runner) watch(ctx context.Context, run plannedRun) (time.Duration, erro
 func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, error) {
 	lock, err := r.locks.Inspect(ctx, jobstore.LockName(r.cfg.Name, named.Name))
 	afterExpiry := max(lock.Left+lostRaceDelay, time.Second) // check again just after the lock would expire
-	if err != nil {
+	if err != nil || lock.Held {
 		return afterExpiry, err
-	}
-
-	if lock.Held {
-		return afterExpiry, nil
 	}
 
 	lease, err := named.lock.Try(ctx)
@@ -121,12 +117,8 @@ func (r *runner) awaitsLateReports(run plannedRun) bool {
 func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeeper.Lease) error {
 	found, err := named.inspect(ctx, min(r.Retries+1, historyPageSize), 0) // enough records for the attempts of one run
 	lost := r.unsettled(found.State, r.cfg.Now())
-	if err != nil {
+	if err != nil || lost.IsZero() {
 		return err
-	}
-
-	if lost.IsZero() {
-		return nil
 	}
 
 	// This scheduler may have the outcome that Redis is missing.
@@ -247,9 +239,5 @@ func (r *runner) isRemoved(ctx context.Context) bool {
 // mayHaveStandby returns false only if the wait queue of the job's lock is known to be empty.
 func (r *runner) mayHaveStandby(ctx context.Context) bool {
 	queue, err := r.locks.Queue(ctx, jobstore.LockName(r.cfg.Name, r.Name), 1)
-	if err != nil {
-		return true
-	}
-
-	return len(queue.Waiters) > 0
+	return err != nil || len(queue.Waiters) > 0
 }

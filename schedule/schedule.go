@@ -146,8 +146,6 @@ func (s *Scheduler) listen(ctx context.Context) {
 			s.cfg.Logger.Warn("can't subscribe; triggers and pauses are delayed by a few seconds", "schedule", s.cfg.Name, "error", err)
 		}
 
-		if sleep(ctx, backoff.Delay(failures)) != nil {
-			return
-		}
+		_ = sleep(ctx, backoff.Delay(failures)) // the loop checks ctx
 	}
 }

@@ -1,6 +1,7 @@
 package cron
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"strconv"
@@ -33,11 +34,7 @@ func (c *Expr) Words() string {
 		}
 	}
 
-	if days == "" {
-		days = "every day"
-	}
-
-	return phrase("at "+enumerate(times), days)
+	return phrase("at "+enumerate(times), cmp.Or(days, "every day"))
 }
 
 // oftenWords describes the times of a day for a job with more than maxNamedTimes.

@@ -135,11 +135,7 @@ func (r *Request) Name() RunName { return RunName{Trigger, r.At.UnixMicro()} }
 func parseRequest(text string) *Request {
 	us, rest, _ := strings.Cut(text, " ")
 	r := &Request{}
-	if err := json.Unmarshal([]byte(rest), r); err != nil {
-		return nil
-	}
-
-	if number(us) == 0 {
+	if number(us) == 0 || json.Unmarshal([]byte(rest), r) != nil {
 		return nil
 	}
 

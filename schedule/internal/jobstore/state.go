@@ -178,6 +178,8 @@ func parseState(now, fields any) State {
 		Created:     Millis(number(m["new"])),
 		Since:       Millis(number(m["since"])),
 		Restored:    Millis(number(m["back"])),
+		Request:     parseRequest(m["trigger"]),
+		Running:     parseRun(m["run"], runningFormat),
 		PauseChange: PauseChange{m["switched"], m["pause"]},
 		Ended:       parseAttempt(m["ended"]),
 		Reported:    parseAttempt(m["reported"]),
@@ -199,20 +201,12 @@ func parseState(now, fields any) State {
 		st.Paused = parsePause(text)
 	}
 
-	if text, ok := m["trigger"]; ok {
-		st.Request = parseRequest(text)
-	}
-
 	if id, _, ok := strings.Cut(m["canceled"], " "); ok {
 		st.CanceledTrigger = number(id)
 	}
 
 	if fence, at, ok := strings.Cut(m["retry"], " "); ok {
 		st.Retry = Retry{lockkeeper.Fence(number(fence)), time.UnixMilli(number(at)).UTC()}
-	}
-
-	if text, ok := m["run"]; ok {
-		st.Running = parseRun(text, runningFormat)
 	}
 
 	return st
