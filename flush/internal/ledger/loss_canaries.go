@@ -40,10 +40,7 @@ func (c Canaries) HasMissing() bool { return slices.Contains(c, canaryMissing) }
 
 // IsIntact reports whether the slot of a key is known to have lost nothing.
 func (c Canaries) IsIntact(key string) bool {
-	if len(c) == 0 {
-		return false
-	}
-	return isIntact(c[script.Slot(key)])
+	return len(c) > 0 && isIntact(c[script.Slot(key)])
 }
 
 func isIntact(value string) bool { return value == canaryKept || value == canaryEvicted }

@@ -54,10 +54,8 @@ type gapRecord struct {
 // Gap returns the details of the current gap, or the zero value if none are recorded.
 func (c Control) Gap() flushstate.Gap {
 	var record gapRecord
-	if err := json.Unmarshal([]byte(c.fields[fieldGap]), &record); err != nil {
-		return flushstate.Gap{}
-	}
-	if record.RestoredAt != c.RestoredAt() {
+	err := json.Unmarshal([]byte(c.fields[fieldGap]), &record)
+	if err != nil || record.RestoredAt != c.RestoredAt() {
 		return flushstate.Gap{}
 	}
 	return record.Gap

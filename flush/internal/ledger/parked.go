@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"net/url"
 	"slices"
 	"strings"
@@ -106,6 +107,23 @@ func (l *Ledger) EachParked(ctx context.Context, visit func([]Parked) error) err
 	return l.scanHash(ctx, l.keys.Parked, func(names, values []string) error {
 		return visit(parseAllParked(names, values))
 	})
+}
+
+// FindParked returns the first record that matches, or nil.
+func (l *Ledger) FindParked(ctx context.Context, matches func(Parked) bool) (found *Parked, err error) {
+	// Returning an error is the only way to end the scan early.
+	errFound := errors.New("one record is enough")
+	err = l.EachParked(ctx, func(page []Parked) error {
+		if i := slices.IndexFunc(page, matches); i >= 0 {
+			found = &page[i]
+			return errFound
+		}
+		return nil
+	})
+	if found != nil {
+		return found, nil
+	}
+	return nil, err
 }
 
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.

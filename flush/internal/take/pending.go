@@ -2,7 +2,6 @@ package take
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -33,30 +32,15 @@ func HasEntries(ctx context.Context, j *job.Job, control ledger.Control) (bool, 
 	if hasUnlisted {
 		return true, nil
 	}
-	hasListed, err := hasListedEntries(ctx, j)
+	listed, err := j.Ledger.FindParked(ctx, func(p ledger.Parked) bool { return p.Kind == ledger.TakenEntry })
 	if err != nil {
 		return false, err
 	}
-	if hasListed {
+	if listed != nil {
 		return true, nil
 	}
 
 	return HasStaged(ctx, j)
-}
-
-// hasListedEntries reports whether Redis has the copy of any parked entry.
-func hasListedEntries(ctx context.Context, j *job.Job) (bool, error) {
-	errFound := errors.New("found a parked entry")
-	err := j.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
-		if slices.ContainsFunc(page, func(p ledger.Parked) bool { return p.Kind == ledger.TakenEntry }) {
-			return errFound
-		}
-		return nil
-	})
-	if errors.Is(err, errFound) {
-		return true, nil
-	}
-	return false, err
 }
 
 // PendingTasks returns the unfinished tasks of some mappings.
