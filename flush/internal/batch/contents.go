@@ -129,7 +129,7 @@ func (b *Batch) addContents(r *route.Route, mark ledger.Mark, lastPage *seenPage
 			continue
 		}
 
-		// Neither call can fail: the Redis key was routed to r, and ParseKey has validated its placeholders.
+		// Neither call can fail: the Redis key was routed to r, and routeMarks has validated its placeholders.
 		placeholders, _ := r.Match(mark.Key)
 		owner, _ := writer.Mapper.OwnerKey(placeholders)
 		b.Contents = append(b.Contents, Contents{

@@ -2,6 +2,8 @@ package batch
 
 import (
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // MissingParents says which rows of a change have a foreign key that refers to a missing row, their parent.
@@ -13,9 +15,7 @@ type MissingParents [][]string
 
 // Tables returns the distinct tables that lack a parent row, sorted by name.
 func (m MissingParents) Tables() []string {
-	tables := slices.Concat(m...)
-	slices.Sort(tables)
-	return slices.Compact(tables)
+	return lists.Distinct(slices.Concat(m...))
 }
 
 // AffectsRow reports whether row i lacks a parent.

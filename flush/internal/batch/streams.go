@@ -98,10 +98,7 @@ func (t *Tail) ContinuesRound() bool {
 	// If the mapping doesn't say which row an entry changes, a hold applies to every later entry. Reading ahead would
 	// only defer more of them.
 	holdsWholeStream := !t.Route.NamesOneRow() && len(t.rules) > 0
-	if holdsWholeStream {
-		return false
-	}
-	return t.minWaitingEntries() < maxWaitingEntries
+	return !holdsWholeStream && t.minWaitingEntries() < maxWaitingEntries
 }
 
 // minWaitingEntries returns a lower bound for the number of the stream's entries that wait after this batch.

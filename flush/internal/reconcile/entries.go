@@ -30,7 +30,6 @@ func (rc *Reconciler) sampleWholeHashes(
 ) ([]batch.Change, error) {
 	values, readErr := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
 
-	var scratch batch.Batch
 	var changes []batch.Change
 	for i := range values {
 		hash := &values[i]
@@ -38,7 +37,7 @@ func (rc *Reconciler) sampleWholeHashes(
 			continue
 		}
 		item := r.Mapper.ItemOf(keys[i], hash)
-		change := scratch.EmptyChange(r, ledger.Mark{Key: keys[i]}, item)
+		change := batch.EmptyChange(r, ledger.Mark{Key: keys[i]}, item)
 		if bad := change.Convert(item, nil); bad.IsRejected() {
 			continue
 		}

@@ -33,11 +33,8 @@ func (t *tableLoader) findRefusal(ctx context.Context) (string, error) {
 	}
 
 	why, err := t.findJSONPathRefusal(ctx)
-	if err != nil {
-		return "", err
-	}
-	if why != "" {
-		return why, nil
+	if why != "" || err != nil {
+		return why, err
 	}
 
 	// With exact keys, each primary key has only one possible name in Redis.

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -87,7 +86,7 @@ func eachKey(keys []batch.DirtyKey, read func(key string) error) error {
 func parseKeyNames(r *route.Route, names []string) (valid []batch.DirtyKey, rejected *preview) {
 	rejected = &preview{}
 	for _, name := range names {
-		// A take mapping leaves an invalid key alone, whereas ParseKey would park it.
+		// A take mapping leaves an invalid key alone, whereas any other parks it.
 		if r.Take {
 			if bad := r.Mapper.CheckKey(name); bad != nil {
 				rejected.ignore(r, &rows.Item{Key: name}, bad)
@@ -95,11 +94,13 @@ func parseKeyNames(r *route.Route, names []string) (valid []batch.DirtyKey, reje
 			}
 		}
 
-		// ParseKey adds an invalid key to rejected.Parks.
 		placeholders, _ := r.Match(name)
-		if key, ok := rejected.ParseKey(r, ledger.Mark{Key: name}, placeholders); ok {
-			valid = append(valid, key)
+		pkPrefix, bad := r.ParsePlaceholders(placeholders)
+		if bad != nil {
+			rejected.parkKey(r, name, bad)
+			continue
 		}
+		valid = append(valid, batch.DirtyKey{Key: name, PKPrefix: pkPrefix})
 	}
 	return valid, rejected
 }

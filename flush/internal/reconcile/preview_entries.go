@@ -77,7 +77,7 @@ func (v *preview) addTaken(r *route.Route, item *rows.Item) {
 		}
 	}
 
-	change := v.EmptyChange(r, ledger.Mark{Key: item.Key}, item)
+	change := batch.EmptyChange(r, ledger.Mark{Key: item.Key}, item)
 	if bad := change.Convert(item, nil); bad != nil {
 		v.Parks = append(v.Parks, plannedParking(&change, bad))
 		return

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -36,13 +37,10 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 //	overwritten   anything: the last write wins
 //	accumulated   anything: it depends on all earlier writes
 func toleratesOtherWriters(r *route.Route) bool {
-	for _, c := range r.Table.Columns {
+	return lists.Every(r.Table.Columns, func(c dialect.Column) bool {
 		isOverwritten := c.Merge == ""
-		if isOverwritten || c.Merge.Accumulates() {
-			return false
-		}
-	}
-	return true
+		return !isOverwritten && !c.Merge.Accumulates()
+	})
 }
 
 // whyNotSoleWriter explains why a stored value of r may have been written by more than one entry. It returns ""

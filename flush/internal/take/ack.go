@@ -32,7 +32,8 @@ func (c *Consumer) Ack(ctx context.Context, taken *TakenBatch, broken map[string
 		c.markPaused(mapping)
 	}
 	for _, task := range taken.finished {
-		c.completeTask(task)
+		c.tasks = slices.DeleteFunc(c.tasks, func(other *Task) bool { return other == task })
+		close(task.Done)
 	}
 	if taken.Items > 0 {
 		c.inFlight--
@@ -59,10 +60,4 @@ func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.Staged
 		}
 	}
 	return nil
-}
-
-// completeTask removes a task from the queue, and wakes whoever waits for it.
-func (c *Consumer) completeTask(task *Task) {
-	c.tasks = slices.DeleteFunc(c.tasks, func(other *Task) bool { return other == task })
-	close(task.Done)
 }

@@ -66,7 +66,7 @@ func (b *batchBuilder) addChange(r *route.Route, item *rows.Item, taken *batch.T
 	mark := ledger.Mark{Key: item.Key}
 	change := batch.Change{Route: route.Unmapped, Mark: mark, Item: item}
 	if r != nil && r.Take {
-		change = b.EmptyChange(familyMemberFor(r, item), mark, item)
+		change = batch.EmptyChange(familyMemberFor(r, item), mark, item)
 	}
 	change.Taken = taken
 

@@ -26,19 +26,13 @@ func (c *Consumer) findFault(ctx context.Context, r *route.Route, timeout time.D
 	defer cancel()
 
 	fault, err = checkTable(ctx, c.db, r, timeout)
-	if err != nil {
-		return nil, err
-	}
-	if fault != nil {
-		return fault, nil
+	if fault != nil || err != nil {
+		return fault, err
 	}
 
 	fault, err = FindEviction(ctx, c.job)
-	if err != nil {
-		return nil, err
-	}
-	if fault != nil {
-		return fault, nil
+	if fault != nil || err != nil {
+		return fault, err
 	}
 
 	return checkWaitPermission(ctx, c.job)
