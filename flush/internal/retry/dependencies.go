@@ -96,10 +96,8 @@ func (l *WaitList) RecordRejectedCommit(changes []batch.Change, now time.Time) {
 // HasLinkedRows reports whether some waiting rows may have to commit together. For example, if users 7 and 8 swap
 // names, a deferred unique constraint accepts both updates in one transaction, but neither alone.
 func (l *WaitList) HasLinkedRows(now time.Time) bool {
-	if !l.hasDeferredConstraint {
-		return false
-	}
-	return l.oldestFailed(now, func(row *waitingRow) bool { return row.dependent }) != nil
+	isDependent := func(row *waitingRow) bool { return row.dependent }
+	return l.hasDeferredConstraint && l.oldestFailed(now, isDependent) != nil
 }
 
 // MayInsertLater reports whether a mapping has a change that waits for a locked row and may insert a row.

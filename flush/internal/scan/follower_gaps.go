@@ -71,10 +71,7 @@ func (f *follower) recordScan(r *route.Route, began time.Time, cost time.Duratio
 // isCaughtUpLocked reports whether there is a subscription, and every mapping's last scan began after the last gap
 // and after any deletes were held back.
 func (f *follower) isCaughtUpLocked() bool {
-	if !f.subscribed {
-		return false
-	}
-	return lists.Every(f.routes, func(r *route.Route) bool {
+	return f.subscribed && lists.Every(f.routes, func(r *route.Route) bool {
 		last := f.lastScans[r]
 		return last.covers(f.gaplessSince) && last.covers(last.heldBackAt)
 	})

@@ -1,9 +1,11 @@
 package scan
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -40,9 +42,7 @@ func (s *mappingScan) recordWalkEnd(walkErr error) {
 		s.incomplete = true
 		return
 	}
-	if s.err == nil {
-		s.err = walkErr
-	}
+	s.err = cmp.Or(s.err, walkErr)
 }
 
 // sawAllKeys reports whether the scan succeeded, and its walk was complete.
@@ -60,10 +60,7 @@ type Scans []mappingScan
 
 // Err returns the errors of all scans.
 func (scans Scans) Err() error {
-	errs := make([]error, len(scans))
-	for i := range scans {
-		errs[i] = scans[i].err
-	}
+	errs := lists.Map(scans, func(scan mappingScan) error { return scan.err })
 	return errors.Join(errs...)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
@@ -42,13 +43,9 @@ func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
 	if r.job.usesOneSlot() {
 		return true
 	}
-	for _, p := range patterns {
-		keyPrefix := p.Literals[0] // the text before the first placeholder
-		if core.HashTag(keyPrefix) != core.HashTag(r.job.OwnKey) {
-			return false
-		}
-	}
-	return true
+	return lists.Every(patterns, func(p *rows.Pattern) bool {
+		return core.HashTag(leadingLiteral(p)) == core.HashTag(r.job.OwnKey)
+	})
 }
 
 // readOwnFingerprint covers only the job's own slot, so that migrations of other slots don't delay a walk.
@@ -71,10 +68,7 @@ func (r *Redis) readClusterFingerprint(ctx context.Context) *fingerprint {
 	ranges, _ := r.readSlotRanges(ctx)
 
 	// A client routes requests by key, so it takes a key on each primary to reach them all.
-	var routingKeys []string
-	for _, slot := range script.LastSlots(ranges) {
-		routingKeys = append(routingKeys, r.keyOfSlot(slot))
-	}
+	routingKeys := lists.Map(script.LastSlots(ranges), r.keyOfSlot)
 	if len(routingKeys) == 0 {
 		routingKeys = []string{r.job.OwnKey}
 	}

@@ -75,7 +75,8 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 		case err == nil:
 			return layoutSingle, r.refuseShards(ctx)
 		case IsCrossSlot(err):
-			return layoutCluster, r.requireClusterConn()
+			_, err := r.clusterConn() // fails if the Conn lacks the methods that a cluster requires
+			return layoutCluster, err
 		case r.hasOneAddress() && script.Denied(err.Error()):
 			continue // the Redis ACL forbids this key, but may allow the next one
 		default:
@@ -149,10 +150,4 @@ func (r *Redis) clusterConn() (clusterConn, error) {
 			ErrCluster, r.conn)
 	}
 	return conn, nil
-}
-
-// requireClusterConn returns an error if the Conn lacks the methods that a cluster requires.
-func (r *Redis) requireClusterConn() error {
-	_, err := r.clusterConn()
-	return err
 }

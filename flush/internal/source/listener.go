@@ -81,12 +81,9 @@ func isUnsupported(err error) bool {
 	if err == flushstate.ErrNotificationsOff {
 		return true
 	}
-	var reply *lockkeeper.ReplyError
-	if !errors.As(err, &reply) {
-		return false
-	}
+	reply, isReply := errors.AsType[*lockkeeper.ReplyError](err)
 	// Redis rejects an unknown command or option with the generic code ERR.
-	return reply.Code == "ERR" || script.Denied(reply.Message)
+	return isReply && (reply.Code == "ERR" || script.Denied(reply.Message))
 }
 
 // listenBy subscribes, and probes the subscription until something fails.
