@@ -165,9 +165,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 	}
 
 	for _, part := range parts {
-		if partErr := part.Err(); lost == nil { // Err also ends a part that has expired, so call it on every part
-			lost = partErr
-		}
+		lost = cmp.Or(lost, part.Err()) // Err also ends a part that has expired, so call it on every part
 	}
 
 	if lost == nil && err == nil {

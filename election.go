@@ -131,9 +131,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 				}
 			}
 
-			if backoff.Sleep(ctx, observeEvery, nil) != nil {
-				return
-			}
+			_ = backoff.Sleep(ctx, observeEvery, nil) // the loop checks ctx
 		}
 	}
 }

@@ -157,13 +157,8 @@ func (c *Client) listQueues(ctx context.Context, match string, isListed func(*Qu
 	if !strings.ContainsAny(match, `*?[\`) {
 		return func(yield func(Queue, error) bool) {
 			q, err := c.Queue(ctx, match, 0)
-			if err != nil {
+			if err != nil || isListed(&q) {
 				yield(q, err)
-				return
-			}
-
-			if isListed(&q) {
-				yield(q, nil)
 			}
 		}
 	}

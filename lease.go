@@ -590,11 +590,8 @@ func (l *Lease) startMaxHold() {
 
 	done := l.doneLocked()
 	c.tasks.Start(func() {
-		timer := time.NewTimer(limit.After)
-		defer timer.Stop()
-
 		select {
-		case <-timer.C:
+		case <-time.After(limit.After):
 			l.endAtMaxHold()
 		case <-done:
 		case <-c.tasks.Context().Done():

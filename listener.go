@@ -57,8 +57,7 @@ func (c *Client) runListener() {
 		}
 
 		c.setSubscribed(false, err)
-		var refused *ReplyError
-		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
+		if reply, ok := errors.AsType[*ReplyError](err); ok && !reply.Transient() {
 			pause = refusedListenPause
 		}
 

@@ -104,7 +104,7 @@ func (c *Client) watchForRestart(ctx context.Context, key string) {
 		w.notBefore = now.Add(refusedWatchPause)
 	}
 
-	c.signalWatchdog() // it may have to start the next watch
+	nudge(c.watchdogWakeUp) // it may have to start the next watch
 }
 
 // renewNowLocked renews all leases, which ends those that Redis has lost.

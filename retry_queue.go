@@ -54,14 +54,14 @@ func (c *Client) scheduleLocked(r *retryEntry, kind retryKind, key string, due c
 	r.cancelLocked()
 	r.queue = c.retryQueueLocked(retryQueueKey{kind, c.health.ServerOf(key)})
 	r.queue.core.Schedule(&r.task, due)
-	r.queue.wake()
+	nudge(r.queue.wakeUp)
 }
 
 // cancelLocked removes the request from its retry queue, if it is still queued. r may be nil.
 func (r *retryEntry) cancelLocked() {
 	if r != nil && r.task.IsWaiting() {
 		r.queue.core.Remove(&r.task)
-		r.queue.wake()
+		nudge(r.queue.wakeUp)
 	}
 }
 
@@ -82,13 +82,6 @@ func (c *Client) retryQueueLocked(key retryQueueKey) *retryQueue {
 
 	c.tasks.StartAwaited(q.run) // Close waits, because it must release what these requests acquire
 	return q
-}
-
-func (q *retryQueue) wake() {
-	select {
-	case q.wakeUp <- struct{}{}:
-	default:
-	}
 }
 
 // run sends the requests until none is left, or Close gives up.
@@ -130,5 +123,5 @@ func (q *retryQueue) noteEnd(hasFailed bool) {
 	defer c.mu.Unlock()
 
 	q.core.Ended(c.clock.Now(), hasFailed)
-	q.wake()
+	nudge(q.wakeUp)
 }

@@ -253,10 +253,8 @@ func listening(t *testing.T, f Fixture) (messages chan string, result chan error
 	select {
 	case <-ready:
 	case err := <-result:
-		cancel()
 		t.Fatalf("Listen ended before it was ready: %v", err)
 	case <-time.After(hangLimit):
-		cancel()
 		t.Fatal("Listen did not get ready")
 	}
 

@@ -440,9 +440,7 @@ func (wq *WaitQueue) noteStillWaiting(req Request, r Reply) {
 		wq.position.longestTTL = req.Options.Terms.Handoff().TTL
 	}
 
-	if wq.position.Since == 0 {
-		wq.position.Since = r.Server
-	}
+	wq.position.Since = cmp.Or(wq.position.Since, r.Server)
 }
 
 func (wq *WaitQueue) sleep(now Instant, d time.Duration) Action {

@@ -75,13 +75,8 @@ func IsRenewed(reply any) bool {
 
 // ReadRenew reads the reply to a Renew of n holds. Only an explicit 0 is a loss.
 func ReadRenew(reply any, n int) ([]core.Outcome, error) {
-	outcomes := make([]core.Outcome, n)
 	if reply == int64(1) {
-		for i := range outcomes {
-			outcomes[i] = core.Renewed
-		}
-
-		return outcomes, nil
+		return slices.Repeat([]core.Outcome{core.Renewed}, n), nil
 	}
 
 	v, ok := reply.([]any)
@@ -89,6 +84,7 @@ func ReadRenew(reply any, n int) ([]core.Outcome, error) {
 		return nil, unexpected(reply)
 	}
 
+	outcomes := make([]core.Outcome, n)
 	for i, one := range v {
 		switch one {
 		case int64(0):
