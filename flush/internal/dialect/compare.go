@@ -214,10 +214,7 @@ func (c *Column) isChangedBy(stored, sent any) bool {
 	}
 
 	merged, err := c.mergeValues(stored, sent)
-	if err != nil {
-		return true
-	}
-	return !value.Equal(merged, stored)
+	return err != nil || !value.Equal(merged, stored)
 }
 
 // changesUnreadable reports whether writing sent is sure to change an unreadable value. The result of a merge is

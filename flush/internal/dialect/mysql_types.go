@@ -393,10 +393,7 @@ func sortSetLabels(text string, declared []string) string {
 func packUUID(v any) (raw []byte, ok bool) {
 	text, _ := v.(string)
 	raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
-	if err != nil {
-		return nil, false
-	}
-	return raw, len(raw) == uuidBytes
+	return raw, err == nil && len(raw) == uuidBytes
 }
 
 // parseLabels returns the labels of a type such as enum('a','b'), in which a quote is doubled.

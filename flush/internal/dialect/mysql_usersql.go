@@ -389,11 +389,8 @@ type valuesRow struct {
 // repeating the statement.
 func findValuesRow(stmt *usersql.Statement) (row valuesRow, ok bool) {
 	keyword := slices.IndexFunc(stmt.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
-	if keyword < 0 {
-		return valuesRow{}, false
-	}
 	start := keyword + 1
-	if !stmt.At(0).Is("INSERT") || !stmt.At(start).Is("(") {
+	if keyword < 0 || !stmt.At(0).Is("INSERT") || !stmt.At(start).Is("(") {
 		return valuesRow{}, false
 	}
 	// Rule out the other forms of INSERT, and anything that could depend on the results of earlier statements.
@@ -406,10 +403,8 @@ func findValuesRow(stmt *usersql.Statement) (row valuesRow, ok bool) {
 		return valuesRow{}, false
 	}
 	// A parameter after the row, as in ON DUPLICATE KEY UPDATE n = :n, couldn't have a value for each row.
-	for _, token := range stmt.Tokens[end:] {
-		if token.Kind == usersql.Param {
-			return valuesRow{}, false
-		}
+	if slices.ContainsFunc(stmt.Tokens[end:], func(t usersql.Token) bool { return t.Kind == usersql.Param }) {
+		return valuesRow{}, false
 	}
 	return valuesRow{insert: stmt, start: start, end: end}, true
 }

@@ -156,10 +156,9 @@ func (s mysql) upsertAssignments(p *plan) string {
 
 // sameKeyCondition returns SQL that is true if the conflicting row has the key of the row being inserted.
 func (s mysql) sameKeyCondition(p *plan) string {
-	terms := make([]string, len(p.table.Key))
-	for i := range terms {
-		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
-	}
+	terms := buildList(len(p.table.Key), func(i int) string {
+		return p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
+	})
 	return strings.Join(terms, " AND ")
 }
 

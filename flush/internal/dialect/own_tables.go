@@ -187,10 +187,8 @@ func (db *DB) missingOwnKeyError(table string, primaryKey []string) error {
 func (db *DB) lacksUniqueKey(ctx context.Context, q Queryer, table string, key []string) bool {
 	columns := lists.Map(key, func(name string) Column { return Column{Name: name} })
 	info := newTableInfo(db.server, &Table{Name: table, Key: columns})
-	if err := db.server.readColumns(ctx, q, info); err != nil {
-		return false
-	}
-	if !info.exists() || info.isView() {
+	err := db.server.readColumns(ctx, q, info)
+	if err != nil || !info.exists() || info.isView() {
 		return false
 	}
 	if err := db.server.readIndexes(ctx, q, info); err != nil {

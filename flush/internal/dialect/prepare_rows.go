@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -198,11 +199,7 @@ func (p *plan) fillAbsent(rows [][]any) [][]any {
 		return rows
 	}
 
-	filled := make([][]any, len(rows))
-	for n, row := range rows {
-		filled[n] = p.fillAbsentInRow(row)
-	}
-	return filled
+	return lists.Map(rows, p.fillAbsentInRow)
 }
 
 func (p *plan) fillAbsentInRow(row []any) []any {
@@ -243,7 +240,7 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 	mask := make([]byte, len(p.columns))
 	for _, row := range rows {
 		setPresenceMask(mask, row)
-		values := presentValuesOf(row)
+		values := slices.DeleteFunc(slices.Clone(row), isAbsent)
 
 		group, canJoin := groupOfMask[string(mask)]
 		if canJoin && keepsOrder {
@@ -271,15 +268,4 @@ func setPresenceMask(mask []byte, row []any) {
 			mask[i] = 1
 		}
 	}
-}
-
-// presentValuesOf returns a copy of row without its absent values.
-func presentValuesOf(row []any) []any {
-	values := make([]any, 0, len(row))
-	for _, v := range row {
-		if !isAbsent(v) {
-			values = append(values, v)
-		}
-	}
-	return values
 }

@@ -26,10 +26,7 @@ func (s sqlite) listPKPrefixes(
 	columns := commaList(p.keyColumns(p.table.PKPrefixWidth))
 	text := "SELECT DISTINCT " + columns + " FROM " + p.quotedName + p.wherePKPrefixNotNull()
 	if len(after) > 0 {
-		bounds := make([]string, len(after))
-		for i := range bounds {
-			bounds[i] = s.lowerBoundSQL(p, i)
-		}
+		bounds := buildList(len(after), func(i int) string { return s.lowerBoundSQL(p, i) })
 		text += " AND (" + columns + ") > (" + commaList(bounds) + ")"
 	}
 	text += " ORDER BY " + columns + " LIMIT ?"
@@ -94,10 +91,7 @@ func (s sqlite) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 
 // numberedValues returns a VALUES list in which each row has width placeholders and its index: VALUES (?, 0), (?, 1).
 func (sqlite) numberedValues(rows, width int) string {
-	items := make([]string, rows)
-	for n := range items {
-		items[n] = "(" + repeated("?", width) + ", " + strconv.Itoa(n) + ")"
-	}
+	items := buildList(rows, func(n int) string { return "(" + repeated("?", width) + ", " + strconv.Itoa(n) + ")" })
 	return "VALUES " + commaList(items)
 }
 

@@ -104,6 +104,15 @@ func appendVersion(args []any, excludedVersion int64) []any {
 // commaList joins names with commas.
 func commaList(names []string) string { return strings.Join(names, ", ") }
 
+// buildList returns the SQL fragments item(0) to item(n-1), typically one for each column.
+func buildList(n int, item func(i int) string) []string {
+	items := make([]string, n)
+	for i := range items {
+		items[i] = item(i)
+	}
+	return items
+}
+
 // repeated returns "item, item, ..., item".
 func repeated(item string, n int) string {
 	return strings.TrimSuffix(strings.Repeat(item+", ", n), ", ")

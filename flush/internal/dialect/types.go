@@ -268,7 +268,8 @@ func warnOfColumnLosses(losses *warnings, p *plan, i int) {
 		return
 	}
 
-	problems := []string{p.describeLoss(i)}
+	precisionLoss := cmp.Or(p.describeTimeLoss(i), p.describeNumberLoss(i), codec.loss)
+	problems := []string{precisionLoss}
 	if !p.isKeyColumn(i) && mapped.Type.Kind == value.Text {
 		problems = append(problems, describeMisreading(codec.enforced))
 	}
@@ -291,12 +292,6 @@ func warnOfAmbiguousKeys(losses *warnings, p *plan) {
 	for _, err := range p.ambiguousIndexes {
 		*losses = append(*losses, err.Error())
 	}
-}
-
-// describeLoss describes the precision that column i loses, or returns "".
-func (p *plan) describeLoss(i int) string {
-	ofDatabase := p.codecs[i].loss // a warning that is specific to this database, if any
-	return cmp.Or(p.describeTimeLoss(i), p.describeNumberLoss(i), ofDatabase)
 }
 
 func (p *plan) describeTimeLoss(i int) string {

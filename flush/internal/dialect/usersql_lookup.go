@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -130,10 +131,7 @@ func (s *Statements) FindMissing(ctx context.Context, tx *sql.Tx, key *RowKey, r
 	texts := make([]string, len(rows))
 	isListed := make(map[string]bool, len(rows))
 	for n, row := range replaceTimes(s.params, rows, toLocal) {
-		values := make([]any, len(key.Parts))
-		for i, part := range key.Parts {
-			values[i] = row[part.Param]
-		}
+		values := lists.Map(key.Parts, func(part KeyPart) any { return row[part.Param] })
 		if slices.Contains(values, nil) || exceedsBigint(values) { // the latter would need other casts
 			continue
 		}

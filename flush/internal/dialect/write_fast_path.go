@@ -145,10 +145,8 @@ func (p *plan) shouldTryUpdate() bool {
 
 // tryInsert inserts the missing rows. On a database with facts.cannotSkipConflicts, it fails if any row exists.
 func (w *writer) tryInsert(ctx context.Context, rows [][]any) (bool, error) {
-	if _, err := w.insertRows(ctx, rows, skipOnConflict); err != nil {
-		return false, err
-	}
-	return true, nil
+	_, err := w.insertRows(ctx, rows, skipOnConflict)
+	return err == nil, err
 }
 
 // tryUpsert upserts the rows. It fails if a value would be invalid in a new row, such as a negative delta, even
