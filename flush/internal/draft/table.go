@@ -42,11 +42,8 @@ func newTable(name string, outline *dialect.Outline) *table {
 		t.columns = append(t.columns, c)
 	}
 
-	for _, index := range slices.Concat([][]string{outline.Primary}, outline.Unique) {
-		if len(index) > 0 && len(t.columnsOf(index)) == len(index) {
-			t.indexes = append(t.indexes, index)
-		}
-	}
+	isUsable := func(index []string) bool { return len(index) > 0 && len(t.columnsOf(index)) == len(index) }
+	t.indexes = lists.Filter(slices.Concat([][]string{outline.Primary}, outline.Unique), isUsable)
 	return t
 }
 

@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -116,11 +115,4 @@ func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 
 	// A path can't be followed in invalid JSON, so it is enough that the text mentions the member.
 	return !value.IsWellFormedJSON(text) && strings.Contains(text, quoteJSON(member))
-}
-
-// refuseCarrier explains why a hash can't be consumed when a column's value is inside a serialized field.
-func refuseCarrier(field, text string) *BadValue {
-	format := cmp.Or(value.DetectSerializer(text), "not JSON")
-	return rejectf("the field %s is %s, so a JSON path can't be read from it: "+
-		"store the field as JSON, then retry", value.Show(field), format)
 }

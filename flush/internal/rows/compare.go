@@ -73,16 +73,10 @@ func (c *resolvedColumn) equal(want, stored any) bool {
 // formatted it, and Redis before 7.2 formats 0.1 as 0.10000000000000001.
 func isSameScore(want, stored any) bool {
 	wantText, _ := want.(string)
-	wantScore, err := strconv.ParseFloat(wantText, 64)
-	if err != nil {
-		return false
-	}
 	storedText, _ := stored.(string)
-	storedScore, err := strconv.ParseFloat(storedText, 64)
-	if err != nil {
-		return false
-	}
-	return wantScore == storedScore
+	wantScore, wantErr := strconv.ParseFloat(wantText, 64)
+	storedScore, storedErr := strconv.ParseFloat(storedText, 64)
+	return wantErr == nil && storedErr == nil && wantScore == storedScore
 }
 
 // PairRows matches the expected rows of a Redis key with its stored rows. pairs[i] is the stored row for want[i], or

@@ -66,9 +66,5 @@ func isNumberSuffix(text string, i int) bool {
 
 // isJavaTypeLetter reports whether b is Fastjson's suffix for a long, double, float, short or byte.
 func isJavaTypeLetter(b byte) bool {
-	switch b {
-	case 'L', 'D', 'F', 'S', 'B':
-		return true
-	}
-	return false
+	return strings.IndexByte("LDFSB", b) >= 0
 }

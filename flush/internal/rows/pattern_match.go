@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // Match returns the parts of a key, or false if the pattern does not match.
@@ -80,11 +82,7 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	if !ok {
 		return nil, false
 	}
-	parts := make([]string, len(spans))
-	for i, span := range spans {
-		parts[i] = text[span.start:span.end]
-	}
-	return parts, true
+	return lists.Map(spans, func(span partSpan) string { return text[span.start:span.end] }), true
 }
 
 // stretchablePartBefore returns the nearest {name*} part that precedes the given part.
@@ -117,10 +115,7 @@ const (
 //	url = "a"    day = "b:7"  day can't contain a colon, so go back and extend url
 //	url = "a:b"  day = "7"    match
 func (p *Pattern) findSpans(text string) ([]partSpan, bool) {
-	spans := make([]partSpan, len(p.Parts))
-	for i := range spans {
-		spans[i] = partSpan{end: notSearched, nextColon: notSearched}
-	}
+	spans := slices.Repeat([]partSpan{{end: notSearched, nextColon: notSearched}}, len(p.Parts))
 
 	for i := 0; i < len(spans); {
 		span := &spans[i]

@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -113,7 +114,9 @@ func (m *Mapper) ExplainMismatch(report string) *BadValue {
 		return refuseCounter(field, text)
 	case "carrier":
 		field, text, _ := cutLengthPrefixed(detail)
-		return refuseCarrier(field, text)
+		format := cmp.Or(value.DetectSerializer(text), "not JSON")
+		return rejectf("the field %s is %s, so a JSON path can't be read from it: "+
+			"store the field as JSON, then retry", value.Show(field), format)
 	case "group":
 		return rejectf("the stream has consumer groups, but none named %s: "+
 			"correct group in the mapping, or if this stream never had that group, create it at the ID 0; then retry",

@@ -44,7 +44,9 @@ func parseStatement(syntax *Syntax, text string, names []string) (*Statement, er
 	if err != nil {
 		return nil, err
 	}
-	tokens = trimTrailingSemicolons(tokens)
+	for len(tokens) > 0 && tokens[len(tokens)-1].Is(";") {
+		tokens = tokens[:len(tokens)-1]
+	}
 	if len(tokens) == 0 {
 		return nil, errors.New("it is empty: write a statement, or remove it")
 	}
@@ -61,13 +63,6 @@ func parseStatement(syntax *Syntax, text string, names []string) (*Statement, er
 
 	s.bindParams(names)
 	return s, nil
-}
-
-func trimTrailingSemicolons(tokens []Token) []Token {
-	for len(tokens) > 0 && tokens[len(tokens)-1].Is(";") {
-		tokens = tokens[:len(tokens)-1]
-	}
-	return tokens
 }
 
 // findVerb returns the index of the statement's main keyword. That is the first token, unless common table

@@ -7,10 +7,7 @@ import "bytes"
 func LosesDigits(s string, scale int) bool {
 	var buf [80]byte
 	n, err := parseNumber(s, buf[:0])
-	if err != nil {
-		return false
-	}
-	return n.exceedsScale(scale) && !n.endsInNoise(scale)
+	return err == nil && n.exceedsScale(scale) && !n.endsInNoise(scale)
 }
 
 // endsInNoise reports whether the digits beyond scale are only floating-point error. n must exceed the scale.

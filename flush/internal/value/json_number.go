@@ -45,10 +45,7 @@ func leadingNumber(s string) string {
 // isInexactNumber reports whether storing a JSON number as a 64-bit integer or float would round it.
 func isInexactNumber(literal string) bool {
 	isShort := len(literal) <= exactFloatDigits && !strings.ContainsAny(literal, "eE")
-	if isShort || is64BitInteger(literal) {
-		return false
-	}
-	return isRoundedAsFloat(literal)
+	return !isShort && !is64BitInteger(literal) && isRoundedAsFloat(literal)
 }
 
 func is64BitInteger(literal string) bool {

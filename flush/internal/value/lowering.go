@@ -26,14 +26,11 @@ type Lowering struct {
 // key. It ignores rows whose stored number isn't positive, because overwriting it with a count would not lower it.
 func (l *Lowering) Compare(redisKey string, stored, sent any) {
 	before, err := strconv.ParseFloat(PlainText(stored), 64)
-	if err != nil {
+	if err != nil || before <= 0 {
 		return
 	}
 	after, err := strconv.ParseFloat(PlainText(sent), 64)
 	if err != nil {
-		return
-	}
-	if before <= 0 {
 		return
 	}
 
@@ -45,20 +42,16 @@ func (l *Lowering) Compare(redisKey string, stored, sent any) {
 	if 2*after <= before {
 		l.halved++
 	}
-	l.addExample(redisKey, stored, sent)
+	if len(l.examples) < maxLoweringExamples {
+		example := fmt.Sprintf("%s -> %s for %s", PlainText(stored), PlainText(sent), quote(redisKey))
+		l.examples = append(l.examples, example)
+	}
 }
 
 // isRoughlyAtLeast reports whether a >= b, allowing for the relative error of a single-precision column.
 func isRoughlyAtLeast(a, b float64) bool {
 	const rounding = 1e-6
 	return a >= b*(1-rounding)
-}
-
-func (l *Lowering) addExample(redisKey string, stored, sent any) {
-	if len(l.examples) < maxLoweringExamples {
-		example := fmt.Sprintf("%s -> %s for %s", PlainText(stored), PlainText(sent), quote(redisKey))
-		l.examples = append(l.examples, example)
-	}
 }
 
 // IsMost reports whether more than half of the numbers would be lowered. l may be nil.
