@@ -16,12 +16,10 @@ import (
 // WouldChange reports whether one of the mappings would change what its keys mean.
 func WouldChange(c ledger.Control, routes route.Routes) bool {
 	rec := readRecord(c, routes)
-	for _, r := range routes {
-		if _, isUnsafe := rec.findUnsafeChange(r, routes); isUnsafe {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(routes, func(r *route.Route) bool {
+		_, isUnsafe := rec.findUnsafeChange(r, routes)
+		return isUnsafe
+	})
 }
 
 // findUnsafeChange compares a mapping with its recorded meaning. If its exact patterns aren't recorded, it is

@@ -103,7 +103,8 @@ func (e edit) findFormerName(entries []sampledEntry) string {
 func (e edit) findIntendedName(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.ColumnIndex).Name
 	hasFieldSetting := f.Field != column
-	mistakeIsHarmless := losesNothingIfMissing(r, f)
+	// A wrong field name loses nothing if the column is unchanged and the value stays in Redis.
+	mistakeIsHarmless := keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.ColumnIndex)
 	onlyAddsColumns := e.hadErasingFields && !e.removesFields()
 
 	// Without a "field" setting to misspell, a name is suspect only in a new mapping or after a possible rename, and
@@ -128,12 +129,6 @@ func (e edit) findIntendedName(r *route.Route, f rows.Fallback, entries []sample
 // often holds a total, such as likes, next to its delta, such as _likes, and that is no typo.
 func isClearTypo(field, name string) bool {
 	return IsMisspelt(field, name) && !strings.Contains(field, name)
-}
-
-// losesNothingIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the
-// column is unchanged.
-func losesNothingIfMissing(r *route.Route, f rows.Fallback) bool {
-	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.ColumnIndex)
 }
 
 // findUnmapped returns the first unmapped name of some entries that matches, or "".

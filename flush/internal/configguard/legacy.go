@@ -52,12 +52,9 @@ func (l legacyJob) wasTaken(r *route.Route) bool {
 	if pause := l.pauses[r.Name]; pause.IsForRemovedTake() {
 		return true
 	}
-	for _, pattern := range l.stored.TakePatterns {
-		if !l.isStillTaken(pattern) && r.Mapper.Keys.Covers(parseStoredPattern(pattern)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.stored.TakePatterns, func(pattern string) bool {
+		return !l.isStillTaken(pattern) && r.Mapper.Keys.Covers(parseStoredPattern(pattern))
+	})
 }
 
 func (l legacyJob) isStillTaken(pattern string) bool {

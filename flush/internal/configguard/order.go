@@ -1,6 +1,8 @@
 package configguard
 
 import (
+	"slices"
+
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -43,14 +45,9 @@ func (o WriteOrder) Matters(redisKey string) bool {
 }
 
 func matchesAny(patterns []*rows.Pattern, redisKey string) bool {
-	for _, p := range patterns {
-		if _, matches := p.Match(redisKey); matches {
-			return true
-		}
+	return slices.ContainsFunc(patterns, func(p *rows.Pattern) bool {
+		_, matches := p.Match(redisKey)
 		// Parked entries that aren't listed individually have a summary, with the pattern as its Redis key.
-		if redisKey == p.Text {
-			return true
-		}
-	}
-	return false
+		return matches || redisKey == p.Text
+	})
 }

@@ -32,12 +32,9 @@ func (j ParentJob) HasKey(key string) bool {
 
 // MayHaveParentsIn reports whether any of some dirty keys may belong to one of Mappings.
 func (j ParentJob) MayHaveParentsIn(old ledger.OldMarks) bool {
-	for _, set := range old.Sets {
-		if set.Unnamed > 0 || slices.ContainsFunc(slices.Collect(maps.Keys(set.Since)), j.HasKey) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(old.Sets, func(set ledger.OldMarksOfSet) bool {
+		return set.Unnamed > 0 || slices.ContainsFunc(slices.Collect(maps.Keys(set.Since)), j.HasKey)
+	})
 }
 
 // IsRemoved reports whether the job's status shows that an operator has deleted its state from Redis.

@@ -59,27 +59,18 @@ func (g *Guard) FindDroppedTables(ctx context.Context) error {
 	}
 	store := g.Database.Store
 	control, err := g.Job.Ledger.ReadControl(ctx)
-	if err != nil {
-		return nil
-	}
-	if control.Locations().IsEmpty() {
+	if err != nil || control.Locations().IsEmpty() {
 		return nil
 	}
 
 	missing, err := store.FindMissingTables(ctx, ownTablesOf(control))
-	if err != nil {
-		return nil
-	}
-	if missing == nil {
+	if err != nil || missing == nil {
 		return nil
 	}
 
 	// A database at an unknown location may never have had the tables.
 	location, err := store.ReadLocation(ctx, control.Locations().Current)
-	if err != nil {
-		return nil
-	}
-	if !control.Locations().IsHome(location) {
+	if err != nil || !control.Locations().IsHome(location) {
 		return nil
 	}
 	return &DroppedError{Tables: missing}

@@ -3,8 +3,6 @@ package guard
 import (
 	"errors"
 	"fmt"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
 // The reasons why a guard stops a job from writing. Package flush re-exports and documents the exported ones.
@@ -17,11 +15,3 @@ var (
 	errLoading    = fmt.Errorf("%w, because a load into Redis is in progress", ErrPaused)
 	errRolledBack = fmt.Errorf("%w since an earlier time", ErrEmptied)
 )
-
-// haltError returns the error for a halted job.
-func haltError(c ledger.Control) error {
-	if c.IsRolledBack() {
-		return errRolledBack
-	}
-	return ErrEmptied
-}

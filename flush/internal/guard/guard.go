@@ -48,7 +48,10 @@ func (g *Guard) HaltOnLoss(ctx context.Context, control ledger.Control, slots []
 	}
 
 	if control.IsHalted() && !g.AcceptEmpty {
-		return control, haltError(control)
+		if control.IsRolledBack() {
+			return control, errRolledBack
+		}
+		return control, ErrEmptied
 	}
 	if control.IsLoading() {
 		return control, errLoading

@@ -79,10 +79,7 @@ func (g *Guard) challenge(ctx context.Context, store Store) challengeResult {
 	ctx, cancel := context.WithTimeout(ctx, challengeTimeout)
 	defer cancel()
 	status, err := g.Job.Ledger.ReadStatus(ctx)
-	if err != nil {
-		return challengeUnanswered
-	}
-	if !status.HasActiveWorker() {
+	if err != nil || !status.HasActiveWorker() {
 		return challengeUnanswered
 	}
 

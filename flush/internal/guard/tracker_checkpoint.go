@@ -85,10 +85,6 @@ type checkpointUpdate struct {
 
 func (u checkpointUpdate) answersChallenge() bool { return u.next.Proof != 0 }
 
-func (u checkpointUpdate) changesEvidence() bool {
-	return u.next.Server != keepStoredEvidence && u.next.Server != u.stored.Server
-}
-
 // planCheckpoint reads the stored checkpoint, and prepares the one that would replace it.
 func (t *Tracker) planCheckpoint(
 	ctx context.Context, control ledger.Control, server flushstate.Server,
@@ -117,7 +113,8 @@ func (t *Tracker) planCheckpoint(
 // needsWrite reports whether the last commit is in doubt, or the update has something new to store.
 func (t *Tracker) needsWrite(update checkpointUpdate) bool {
 	isCommitInDoubt := update.stored.Commit != update.knownCommit || t.lastAttempted != update.knownCommit
-	return isCommitInDoubt || update.answersChallenge() || update.changesEvidence()
+	changesEvidence := update.next.Server != keepStoredEvidence && update.next.Server != update.stored.Server
+	return isCommitInDoubt || update.answersChallenge() || changesEvidence
 }
 
 // writeCheckpoint applies an update, and handles a database rollback. Only a rejected write proves that a

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // Pause pauses the mappings whose name or table is p.Table, or the whole job if p.Table is empty. p.Since
@@ -24,9 +26,6 @@ func (j *Job) Pause(ctx context.Context, p ledger.Pause) error {
 		return j.Ledger.Pause(ctx, wholeJob, p)
 	}
 
-	var errs []error
-	for _, r := range routes {
-		errs = append(errs, j.Ledger.Pause(ctx, r.Name, p))
-	}
+	errs := lists.Map(routes, func(r *route.Route) error { return j.Ledger.Pause(ctx, r.Name, p) })
 	return errors.Join(errs...)
 }

@@ -43,7 +43,9 @@ func (j *Job) Survey(ctx context.Context, known []string) *Survey {
 		} else if !j.Routes.IsChangedSet(key) && !j.Routes.IsExcepted(key) {
 			s.addSimilar(readers, key)
 		}
-		s.addPrefix(key)
+		if prefix, ok := flushstate.PrefixOfRegistry(key); ok && len(s.Prefixes) < surveyedPrefixes {
+			s.Prefixes = append(s.Prefixes, prefix)
+		}
 	}
 	for _, key := range known {
 		inspect(key)
@@ -83,12 +85,6 @@ func (s *Survey) addSimilar(readers route.Routes, key string) {
 			s.Similar[r] = cmp.Or(s.Similar[r], similar)
 			s.IsAmbiguous[r] = similar.Prefix != s.Similar[r].Prefix
 		}
-	}
-}
-
-func (s *Survey) addPrefix(key string) {
-	if prefix, ok := flushstate.PrefixOfRegistry(key); ok && len(s.Prefixes) < surveyedPrefixes {
-		s.Prefixes = append(s.Prefixes, prefix)
 	}
 }
 

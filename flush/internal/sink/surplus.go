@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -131,12 +132,10 @@ func (isSurplus surplusSearch) filterSurplus(stored []primaryKey) []primaryKey {
 
 // couldComeFromRedis reports whether an entry could have written a primary key. Other rows are never deleted.
 func couldComeFromRedis(key primaryKey) bool {
-	for _, cell := range key {
-		if _, isUnreadable := cell.(dialect.Unreadable); isUnreadable || cell == nil {
-			return false
-		}
-	}
-	return true
+	return lists.Every(key, func(cell any) bool {
+		_, isUnreadable := cell.(dialect.Unreadable)
+		return cell != nil && !isUnreadable
+	})
 }
 
 func (isSurplus surplusSearch) ruleOut(keys []primaryKey) {

@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"errors"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // ackBatch acknowledges a written batch in Redis, and records the result in the session.
@@ -50,9 +52,6 @@ func (s *Session) recordUnconfirmedAck(rcpt *receipt) {
 func (s *Session) repeatAcks(ctx context.Context) error {
 	receipts := s.unconfirmed
 	s.unconfirmed = nil
-	var errs []error
-	for _, rcpt := range receipts {
-		errs = append(errs, s.ackBatch(ctx, rcpt))
-	}
+	errs := lists.Map(receipts, func(rcpt *receipt) error { return s.ackBatch(ctx, rcpt) })
 	return errors.Join(errs...)
 }

@@ -174,12 +174,9 @@ func (s *Session) compareWithDatabase(ctx context.Context, control ledger.Contro
 // SQLite file was replaced.
 func (s *Session) mayReachOtherDatabase() bool {
 	store := s.guard.Database.Store
-	if store == nil {
-		return false
-	}
 
 	// CheckConnections only calls a user-supplied hook, which returns an error if the database was replaced.
-	return store.CheckConnections() != nil
+	return store != nil && store.CheckConnections() != nil
 }
 
 // publishAnsweredRequest tells a waiting command, such as a drain, that its check has run. The command asks for a scan

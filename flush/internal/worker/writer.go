@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/parents"
 	"github.com/lockkeeper/lockkeeper/flush/internal/recheck"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
@@ -140,11 +141,9 @@ const maxQueueBatch = 12_000
 // maxBatchSize returns the size up to which batches may grow. A job that only consumes queues gets the higher limit,
 // because plain inserts lock none of the application's rows.
 func maxBatchSize(routes route.Routes) int {
-	for _, r := range routes {
-		isQueue := r.Take && !r.IsCustom() && r.Table.Write == dialect.Insert
-		if !isQueue {
-			return MaxBatch
-		}
+	isQueue := func(r *route.Route) bool { return r.Take && !r.IsCustom() && r.Table.Write == dialect.Insert }
+	if lists.Every(routes, isQueue) {
+		return maxQueueBatch
 	}
-	return maxQueueBatch
+	return MaxBatch
 }
