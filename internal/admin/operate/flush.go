@@ -201,8 +201,8 @@ func holderName(lock lockkeeper.State) string {
 	return text.Line(lock.Holder.Label)
 }
 
-// describeScope names a table of the job, or the job itself if table is "".
-func (f *Flush) describeScope(table string) string {
+// DescribeScope names a table of the job, or the job itself if table is "".
+func (f *Flush) DescribeScope(table string) string {
 	if table == "" {
 		return f.Job
 	}
@@ -232,7 +232,7 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 		resume = f.untilResumed("resume --table", p.Table)
 	}
 
-	message := fmt.Sprintf("%s is paused", f.describeScope(p.Table))
+	message := fmt.Sprintf("%s is paused", f.DescribeScope(p.Table))
 	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
 		message += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
 	}
@@ -253,13 +253,13 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	}
 
 	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
-		return "", f.haltErrorAfter(f.describeScope(table)+" is not paused now, but ", s, halt.Reason)
+		return "", f.haltErrorAfter(f.DescribeScope(table)+" is not paused now, but ", s, halt.Reason)
 	}
 
 	message, others := " was not paused", ""
 	for _, p := range s.Pauses {
 		if !f.selects(table, p.Table) {
-			others += fmt.Sprintf("; %s is still paused by %s: %s", f.describeScope(p.Table), text.Line(p.By), text.Line(p.Reason))
+			others += fmt.Sprintf("; %s is still paused by %s: %s", f.DescribeScope(p.Table), text.Line(p.By), text.Line(p.Reason))
 			continue
 		}
 
@@ -269,7 +269,7 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 		}
 	}
 
-	return f.describeScope(table) + message + others, nil
+	return f.DescribeScope(table) + message + others, nil
 }
 
 // A StepDown is a pending request for the active worker to step down.

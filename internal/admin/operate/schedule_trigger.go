@@ -34,7 +34,7 @@ func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Reque
 		return "", err
 	}
 
-	switch j := findJob(status, job); {
+	switch j := status.FindJob(job); {
 	case j == nil:
 	case j.Running != nil:
 		return "", refuse("%s is already running: started on %s %s ago", job, text.Line(j.Running.Who), text.Duration(status.Since(j.Running.Started)))
@@ -77,7 +77,7 @@ const placeholderYears = 50
 
 // warnOfSecondRun returns a warning if a trigger adds to the unfinished tick of a one-off job, and otherwise "".
 func warnOfSecondRun(status *monitor.Schedule, job string) string {
-	j := findJob(status, job)
+	j := status.FindJob(job)
 	if j == nil || j.At.IsZero() || j.At.After(status.At.AddDate(placeholderYears, 0, 0)) {
 		return ""
 	}
@@ -104,7 +104,7 @@ func (s *Schedule) CancelTrigger(ctx context.Context, job string, c schedule.Can
 		return "", err
 	}
 
-	j := findJob(status, job)
+	j := status.FindJob(job)
 	if j != nil && j.Request != nil && c.Trigger.IsZero() {
 		c.Trigger = j.Request.At
 	}
@@ -135,7 +135,7 @@ func (s *Schedule) CancelTrigger(ctx context.Context, job string, c schedule.Can
 
 // refuseCancellation explains why a trigger could not be canceled. status was read before the attempt.
 func (s *Schedule) refuseCancellation(status *monitor.Schedule, job string, trigger time.Time) error {
-	j := findJob(status, job)
+	j := status.FindJob(job)
 	switch {
 	case j == nil, j.Request == nil && j.Current() == nil:
 		return refuse("%s has no waiting trigger, so nothing was canceled", job)
@@ -151,7 +151,7 @@ func (s *Schedule) refuseCancellation(status *monitor.Schedule, job string, trig
 
 // mentionTrigger returns an extra line for a message if the job has a waiting trigger, and otherwise "".
 func (s *Schedule) mentionTrigger(status *monitor.Schedule, job string) string {
-	j := findJob(status, job)
+	j := status.FindJob(job)
 	if j == nil || j.Request == nil {
 		return ""
 	}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -35,11 +36,8 @@ type Config struct {
 
 // Handler returns the handler for all routes.
 func Handler(cfg Config) http.Handler {
-	h := &handler{collector: cfg.Collector, log: cfg.Log, outputFor: cfg.OutputFor, serial: make(chan struct{}, 1)}
-	if h.log == nil {
-		h.log = slog.New(slog.DiscardHandler)
-	}
-
+	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	h := &handler{collector: cfg.Collector, log: log, outputFor: cfg.OutputFor, serial: make(chan struct{}, 1)}
 	inside := http.NewServeMux()
 	for path, serve := range map[string]http.HandlerFunc{
 		"/api/v1/status":                                 h.status,
