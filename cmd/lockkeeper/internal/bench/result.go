@@ -120,6 +120,5 @@ func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1000 }
 
 // rounded returns a number with at most three decimals.
 func rounded(n float64) *float64 {
-	n = math.Round(n*1000) / 1000
-	return &n
+	return new(math.Round(n*1000) / 1000)
 }

@@ -133,9 +133,8 @@ func (a *App) Connect() (*Server, error) {
 		}
 	}
 
-	if o.ConnMaxIdleTime == 0 {
-		o.ConnMaxIdleTime = time.Minute // a firewall may drop idle connections, and each would cost a request
-	}
+	// A firewall may drop idle connections, and each would cost a request.
+	o.ConnMaxIdleTime = cmp.Or(o.ConnMaxIdleTime, time.Minute)
 
 	if t.topology != OneServer {
 		o.ReadTimeout = cmp.Or(o.ReadTimeout, serverTimeout)

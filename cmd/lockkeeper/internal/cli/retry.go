@@ -68,12 +68,11 @@ func IsTransient(err error) bool {
 
 // IsMisconfigured reports whether an apparent outage is a configuration error that retrying won't fix.
 func (s *Server) IsMisconfigured(err error) bool {
-	var reply *lockkeeper.ReplyError
-	var sentinelErr redis.Error
-	switch {
-	case errors.As(err, &reply):
+	if reply, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
 		return s.topology == OneServer && script.IsMoved(reply.Message)
-	case errors.As(err, &sentinelErr):
+	}
+
+	if sentinelErr, ok := errors.AsType[redis.Error](err); ok {
 		return !lockkeeper.NewReplyError(sentinelErr.Error()).Transient()
 	}
 

@@ -28,3 +28,12 @@ func TimedOut(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)
 }
+
+// WithTimeoutFlag returns a context that expires after the value of a --timeout flag, for which 0 means no limit.
+func WithTimeoutFlag(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout <= 0 {
+		return ctx, func() {}
+	}
+
+	return context.WithTimeout(ctx, timeout)
+}

@@ -56,10 +56,7 @@ func Inspect(ctx context.Context, t Target) (*Facts, error) {
 		t.Server = t.Redis.Options()
 	}
 
-	if t.Node == nil {
-		t.Node = t.Conn
-	}
-
+	t.Node = cmp.Or(t.Node, t.Conn)
 	f := &Facts{
 		Setup:  t.Setup,
 		At:     time.Now().UTC().Truncate(time.Second),

@@ -101,10 +101,7 @@ func (in *inspector) inspectSchedule(ctx context.Context) *Schedule {
 
 // newEngine returns an engine for the flush job that doesn't log.
 func (in *inspector) newEngine(sink *flushfile.Sink) (*flush.Engine, error) {
-	job := in.workload.flushJob
-	cfg := job.Flush()
-	cfg.FileCommand = func(subcommand string) string { return job.Command(subcommand) }
-	cfg.Prefix = in.app.KeyPrefix()
+	cfg := in.workload.flushJob.EngineConfig(in.app)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	return flush.New(in.conn, sink, cfg)
 }

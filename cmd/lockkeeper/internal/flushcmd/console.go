@@ -39,9 +39,14 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 	return onConsoleOf(a, j, noSink{}, func(k *console) error { return run(c.Context(), k) })
 }
 
+// runOnFile returns the RunE of a command that requires a config file.
+func runOnFile(a *cli.App, run func(context.Context, *console) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, _ []string) error { return onConsole(a, c, run) }
+}
+
 func onConsoleOf(a *cli.App, j *flushfile.Definition, tables flush.Sink, run func(*console) error) error {
 	return a.OnConsole(j.TTL, func(k *cli.Console) error {
-		engine, err := flush.New(&taggedConn{k.Server.Conn.Conn}, tables, engineConfig(a, j))
+		engine, err := flush.New(&taggedConn{k.Server.Conn.Conn}, tables, j.EngineConfig(a))
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package flushcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -19,9 +20,7 @@ func nowCommand(a *cli.App) *cobra.Command {
 		Long: `Ask the active worker to flush without waiting for the next interval. The pass starts within a
 second. To wait until the changes are written, use flush drain.`,
 		Example: `  lockkeeper flush now -f players.yaml`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.PrintResult(c.operations().Now(ctx)) })
-		},
+		RunE:    runOnFile(a, func(ctx context.Context, c *console) error { return c.PrintResult(c.operations().Now(ctx)) }),
 	}
 }
 
@@ -64,10 +63,7 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 		return err
 	}
 
-	if p.By == "" {
-		p.By = c.User()
-	}
-
+	p.By = cmp.Or(p.By, c.User())
 	return c.PrintResult(c.operations().Pause(ctx, p))
 }
 
@@ -137,9 +133,7 @@ active again after a few seconds.
 Exits with 75 if --timeout expires. The worker may still step down afterward.`,
 		Example: `  lockkeeper flush step-down -f players.yaml
   lockkeeper flush step-down -f players.yaml --wait=false`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.stepDown(ctx, wait, timeout) })
-		},
+		RunE: runOnFile(a, func(ctx context.Context, c *console) error { return c.stepDown(ctx, wait, timeout) }),
 	}
 
 	c.Flags().BoolVar(&wait, "wait", true, "wait until a standby takes over, if there is one")

@@ -34,9 +34,7 @@ resync scans the entire Redis keyspace incrementally. If you interrupt it with C
 marked so far stay dirty.`,
 		Example: `  lockkeeper flush resync -f players.yaml
   lockkeeper flush resync -f players.yaml --table player`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resync(ctx, table, asJSON) })
-		},
+		RunE: runOnFile(a, func(ctx context.Context, c *console) error { return c.resync(ctx, table, asJSON) }),
 	}
 
 	c.Flags().StringVar(&table, "table", "", "resync only the mapping for this `table`")
@@ -73,7 +71,8 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 		return cli.PrintJSON(c.Stdout, done)
 	}
 
-	message := fmt.Sprintf("%s in %s: %d marked as dirty", text.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
+	scope := c.operations().DescribeScope(table)
+	message := fmt.Sprintf("%s in %s: %d marked as dirty", text.Count(done.Keys, "key", "keys"), scope, done.Marked)
 	if before := done.Keys - done.Marked; before > 0 {
 		message += fmt.Sprintf(", %d already dirty", before)
 	}
@@ -102,7 +101,7 @@ func (c *console) engineForResync(ctx context.Context) (engine *flush.Engine, cl
 		return c.engine, func() {}
 	}
 
-	engine, err = flush.New(&taggedConn{c.Server.Conn.Conn}, sink, engineConfig(c.App, c.Definition))
+	engine, err = flush.New(&taggedConn{c.Server.Conn.Conn}, sink, c.EngineConfig(c.App))
 	if err != nil {
 		return c.engine, sink.Close
 	}

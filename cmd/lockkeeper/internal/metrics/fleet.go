@@ -110,12 +110,15 @@ func (out sender) gauge(d *prometheus.Desc, value float64, labels ...string) {
 }
 
 func (out sender) flag(d *prometheus.Desc, is bool, labels ...string) {
-	value := 0.0
+	out.gauge(d, boolValue(is), labels...)
+}
+
+func boolValue(is bool) float64 {
 	if is {
-		value = 1
+		return 1
 	}
 
-	out.gauge(d, value, labels...)
+	return 0
 }
 
 // timestamp sends t as a Unix time, unless it is zero.

@@ -112,12 +112,11 @@ func listenExitCode(err error) int {
 
 // reasonOf returns the error without the address, because the message already has it.
 func reasonOf(err error) error {
-	var op *net.OpError
-	var address *net.AddrError
-	switch {
-	case errors.As(err, &address):
+	if address, ok := errors.AsType[*net.AddrError](err); ok {
 		return errors.New(address.Err)
-	case errors.As(err, &op):
+	}
+
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err
 	}
 

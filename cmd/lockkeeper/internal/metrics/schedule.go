@@ -74,10 +74,5 @@ func (s *Schedule) SetReloadOK(ok bool) {
 		return
 	}
 
-	value := 0.0
-	if ok {
-		value = 1
-	}
-
-	s.process.reloadOK.WithLabelValues(s.name).Set(value)
+	s.process.reloadOK.WithLabelValues(s.name).Set(boolValue(ok))
 }

@@ -38,12 +38,8 @@ func AddCrontabFlags(c *cobra.Command) {
 // is not set.
 func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 	src, err := readCrontab(a, c)
-	if err != nil {
+	if err != nil || src == nil {
 		return nil, err
-	}
-
-	if src == nil {
-		return nil, nil
 	}
 
 	t, err := src.loadDeployed(c.Context())

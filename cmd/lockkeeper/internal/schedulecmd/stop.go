@@ -76,10 +76,7 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 		return err
 	}
 
-	waiting, cancel := ctx, context.CancelFunc(func() {})
-	if o.timeout > 0 {
-		waiting, cancel = context.WithTimeout(ctx, o.timeout)
-	}
+	waiting, cancel := cli.WithTimeoutFlag(ctx, o.timeout)
 	defer cancel()
 
 	c.beginWait()
