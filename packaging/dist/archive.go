@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"errors"
-	"io"
 	"io/fs"
 	"maps"
 	"slices"
@@ -63,7 +62,7 @@ func (r *release) zip(folder string, files map[string][]byte) ([]byte, error) {
 			return nil, err
 		}
 
-		if _, err := io.Copy(file, bytes.NewReader(files[name])); err != nil {
+		if _, err := file.Write(files[name]); err != nil {
 			return nil, err
 		}
 	}

@@ -56,9 +56,7 @@ func rootCertificates(ctx context.Context) ([]byte, error) {
 
 	var text bytes.Buffer
 	for _, root := range roots {
-		if err := pem.Encode(&text, &pem.Block{Type: "CERTIFICATE", Bytes: root.Raw}); err != nil {
-			return nil, err
-		}
+		text.Write(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Raw}))
 	}
 
 	return text.Bytes(), nil
