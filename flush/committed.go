@@ -11,10 +11,7 @@ import (
 
 // adaptCommitted returns a function that passes the changes of a committed transaction to Trace.Committed.
 func adaptCommitted(hook func([]Row), mappings []Mapping) func([]batch.Change) {
-	keyPositions := make([][]int, len(mappings))
-	for i := range mappings {
-		keyPositions[i] = mappings[i].keyPositions()
-	}
+	keyPositions := lists.Map(mappings, func(m Mapping) []int { return m.keyPositions() })
 
 	return func(changes []batch.Change) {
 		rows := make([]Row, 0, len(changes))

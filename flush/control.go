@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A Pause describes a paused job or mapping.
@@ -116,10 +117,7 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
-	var errs []error
-	for _, name := range names {
-		errs = append(errs, e.job.Ledger.ResumeMapping(ctx, name))
-	}
+	errs := lists.Map(names, func(name string) error { return e.job.Ledger.ResumeMapping(ctx, name) })
 	return errors.Join(errs...)
 }
 

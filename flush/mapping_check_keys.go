@@ -50,7 +50,8 @@ func (m *Mapping) checkOwnerColumns(errs *problems) {
 
 	owners := m.ownerColumns()
 	for _, placeholder := range pattern.Parts {
-		if !anyColumnReads(owners, placeholder) {
+		readsPlaceholder := func(c Column) bool { return c.Constant == nil && c.field() == placeholder }
+		if !slices.ContainsFunc(owners, readsPlaceholder) {
 			errs.addf(setting.Named("missing"),
 				"missing: delete needs to know which Redis key owns each row: add the placeholder {%s} to key",
 				placeholder)
@@ -73,10 +74,6 @@ func (m *Mapping) checkOwnerColumns(errs *problems) {
 		errs.addf(setting.Named("missing"),
 			"missing: delete needs a row for each entry: add a key column for the entry's name or part of it")
 	}
-}
-
-func anyColumnReads(columns []Column, field string) bool {
-	return slices.ContainsFunc(columns, func(c Column) bool { return c.Constant == nil && c.field() == field })
 }
 
 // checkExactKey checks the primary key of a mapping whose Key consists of exactly its placeholders. For the set
