@@ -179,6 +179,20 @@ func TestDemoOnRealServerDeletesOnlyItsOwnKeys(t *testing.T) {
 	assert.GreaterOrEqual(t, strings.Count(screen.String(), "  backlog    "), 2, "counters must be redrawn", screen)
 }
 
+// The cursor can't move above the first row, so each frame that is too high would scroll a copy off the screen.
+func TestDemoFitsASmallTerminal(t *testing.T) {
+	testcost.Long(t, "the variants of the demo")
+	t.Parallel()
+	screen := &clitest.SyncBuffer{}
+	o := options(screen)
+	o.Screen.Live = true
+	o.Screen.Size = func() (int, int) { return 40, 12 }
+
+	run(t, app(embeddedRedis), o)
+
+	assert.Contains(t, screen.String(), "\x1b[11A", "a frame must leave one row for the cursor")
+}
+
 func TestDemoFlushesInputFileAndKeepsResults(t *testing.T) {
 	testcost.Long(t, "the variants of the demo")
 	t.Parallel()

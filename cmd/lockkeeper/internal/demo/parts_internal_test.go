@@ -280,10 +280,6 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 	})
 }
 
-func TestLinesAreCutToTheTerminal(t *testing.T) {
-	assert.Equal(t, truncate("früh und spät", 4), "früh")
-}
-
 // A fakeStdin is the standard input of a fake worker. It passes commands to the test.
 type fakeStdin struct{ commands chan string }
 

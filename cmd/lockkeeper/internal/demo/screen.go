@@ -13,7 +13,6 @@ import (
 // A screen shows the progress. On a terminal, it redraws a frame; otherwise it prints a line for each event.
 type screen struct {
 	scenario *scenario
-	drawn    int  // lines of the last frame
 	printed  int  // number of messages printed
 	inOutage bool // the current outage has been reported
 }
@@ -111,7 +110,12 @@ func (s *screen) redraw() {
 	s.scenario.board.mu.Lock()
 	defer s.scenario.board.mu.Unlock()
 
-	s.frame(r)
+	frame := s.lines(r)
+	for i, line := range frame {
+		frame[i] = s.paint(line)
+	}
+
+	s.scenario.options.Screen.Draw(frame)
 }
 
 // describeOutage explains why the state of Redis is unknown.
@@ -125,23 +129,6 @@ func (s *screen) describeOutage(r snapshot) string {
 
 // maxMessages is the number of message lines in a frame.
 const maxMessages = 8
-
-// frame moves the cursor to the beginning of the last frame, and draws over it.
-func (s *screen) frame(r snapshot) {
-	lines := s.lines(r)
-	var out strings.Builder
-	if s.drawn > 0 {
-		fmt.Fprintf(&out, "\x1b[%dA", s.drawn)
-	}
-
-	width, _ := s.scenario.options.Screen.Size()
-	for _, line := range lines {
-		out.WriteString("\r\x1b[K" + s.paint(truncate(line, max(20, width-1))) + "\n")
-	}
-
-	s.drawn = len(lines)
-	_, _ = s.scenario.options.Screen.Out.Write([]byte(out.String())) // the demo continues even without its terminal
-}
 
 func (s *screen) lines(r snapshot) []string {
 	b := s.scenario.board
@@ -200,9 +187,6 @@ func gaps(takeovers []Takeover) string {
 
 	return fmt.Sprintf("%d (no active worker for: %s)", len(takeovers), strings.Join(parts, ", "))
 }
-
-// truncate shortens a line to the terminal's width, because wrapping would break redrawing.
-func truncate(line string, width int) string { return fmt.Sprintf("%.*s", width, line) }
 
 // paint colors lines that contain certain keywords.
 func (s *screen) paint(line string) string {
