@@ -111,8 +111,8 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	}
 
 	found, err := l.lock.c.layout.FindSpreadOfAllKeys(ctx)
-	var panicked *script.PanicError // rueidis panics on cross-slot keys, which indicates a cluster
-	if found == script.OnOneServer || (err != nil && !errors.As(err, &panicked)) {
+	// rueidis panics on cross-slot keys, which indicates a cluster.
+	if found == script.OnOneServer || (err != nil && !errors.As(err, new(*script.PanicError))) {
 		return err
 	}
 

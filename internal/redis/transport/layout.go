@@ -144,6 +144,5 @@ func (l *Layout) isRefusal(err error) bool {
 		return script.IsCrossSlot(line)
 	}
 
-	var panicked *script.PanicError
-	return errors.As(err, &panicked) && l.severalSlots.Load() != slotsAccepted
+	return errors.As(err, new(*script.PanicError)) && l.severalSlots.Load() != slotsAccepted
 }

@@ -109,6 +109,5 @@ func runWorkers(parent context.Context, d time.Duration, workers []worker) (*tal
 // mayLinger reports whether workers get the grace period. They do when the time is up or the user interrupts the
 // run, but not after an error.
 func mayLinger(parent context.Context, cause error) bool {
-	var outage *outageError
-	return errors.Is(cause, errTimeUp) || parent.Err() != nil && !errors.As(cause, &outage)
+	return errors.Is(cause, errTimeUp) || parent.Err() != nil && !errors.As(cause, new(*outageError))
 }

@@ -154,8 +154,8 @@ func (c *WatchedConn) recordResult(sent time.Time, err error) error {
 	}
 
 	down := err != nil
-	var reply *lockkeeper.ReplyError
-	if errors.As(err, &reply) {
+	reply, hasReply := errors.AsType[*lockkeeper.ReplyError](err)
+	if hasReply {
 		down = isOutageCode(reply.Code)
 	}
 
@@ -189,7 +189,7 @@ func (c *WatchedConn) recordResult(sent time.Time, err error) error {
 		c.loggedAt = now
 
 		details := []any{"redis", c.server.Address, "error", NetworkError(err)}
-		if reply == nil {
+		if !hasReply {
 			if advice := c.server.diagnose(err); advice != "" {
 				details = append(details, "advice", advice)
 			}

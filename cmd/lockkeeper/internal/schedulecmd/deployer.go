@@ -250,8 +250,8 @@ func (d *deployer) publishReload(err error) {
 	}
 
 	d.metrics.SetReloadOK(err == nil)
-	var invalid *config.Errors
-	if errors.As(err, &invalid) && len(invalid.List) > 0 { // its messages quote the file, which may contain secrets
+	// The messages of an invalid file quote it, and it may contain secrets.
+	if invalid, ok := errors.AsType[*config.Errors](err); ok && len(invalid.List) > 0 {
 		err = fmt.Errorf("%s has an error on line %d", invalid.File, invalid.List[0].Line)
 	}
 
