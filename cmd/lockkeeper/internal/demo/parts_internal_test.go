@@ -233,7 +233,7 @@ func TestHeartbeatGivesUpAfterTimeout(t *testing.T) {
 
 func TestScreenShowsUnknownBacklogDuringOutage(t *testing.T) {
 	b := newBoard([]string{"a"})
-	env := &environment{redis: "host:1", options: &Options{}}
+	env := &environment{redis: "host:1", options: &Options{Screen: screenOfHeight(24)}}
 	s := &screen{scenario: &scenario{environment: env, board: b, writer: &writer{}}}
 	r := snapshot{err: errors.New("refused"), downtime: 3200 * time.Millisecond, rows: 7}
 	const want = "Redis at host:1 has been UNRESPONSIVE for 3.2 s (refused)"
@@ -242,6 +242,24 @@ func TestScreenShowsUnknownBacklogDuringOutage(t *testing.T) {
 
 	assert.Contains(t, frame, "  backlog    unknown: "+want)
 	assert.Contains(t, frame, "  database   7 rows")
+}
+
+func screenOfHeight(rows int) *cli.Screen {
+	return &cli.Screen{Size: func() (int, int) { return 80, rows }}
+}
+
+func TestScreenDropsTheOldestMessagesFirst(t *testing.T) {
+	b := newBoard([]string{"a", "b", "c", "d", "e"})
+	for i := range 20 {
+		b.log("event %d", i)
+	}
+	env := &environment{options: &Options{Screen: screenOfHeight(24)}}
+	s := &screen{scenario: &scenario{environment: env, board: b, writer: &writer{}}}
+
+	frame := s.lines(snapshot{})
+
+	assert.Equal(t, len(frame), 23)
+	assert.Contains(t, frame[len(frame)-1], "event 19")
 }
 
 // Each event prints one line, an outage prints two, and idle time prints nothing.

@@ -127,7 +127,7 @@ func (s *screen) describeOutage(r snapshot) string {
 	return fmt.Sprintf("%s has been UNRESPONSIVE for %.1f s (%v)", s.scenario.redisName(), r.downtime.Seconds(), r.err)
 }
 
-// maxMessages is the number of message lines in a frame.
+// maxMessages is the number of message lines in a frame, if the terminal is high enough.
 const maxMessages = 8
 
 func (s *screen) lines(r snapshot) []string {
@@ -157,13 +157,10 @@ func (s *screen) lines(r snapshot) []string {
 		fmt.Sprintf("  refused    stale writes: %d", b.refused),
 		"",
 	)
-	messages := b.messages[max(0, len(b.messages)-maxMessages):]
-	lines = append(lines, messages...)
-	for range maxMessages - len(messages) {
-		lines = append(lines, "")
-	}
-
-	return lines
+	_, height := s.scenario.options.Screen.Size()
+	messages := make([]string, min(maxMessages, max(0, height-len(lines)-1))) // the cursor needs a row too
+	copy(messages, b.messages[max(0, len(b.messages)-len(messages)):])
+	return append(lines, messages...)
 }
 
 func (s *screen) worker(name string, w *workerState, r snapshot) string {
