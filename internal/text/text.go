@@ -132,12 +132,8 @@ const UnknownUser = "an unknown user"
 
 // Thousands formats n with commas as thousands separators.
 func Thousands(n int) string {
-	if n < 0 {
-		return "-" + Thousands(-n)
-	}
-
 	digits := strconv.Itoa(n)
-	for i := len(digits) - 3; i > 0; i -= 3 {
+	for i := len(digits) - 3; i > 0 && digits[i-1] != '-'; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
 	}
 

@@ -1,6 +1,7 @@
 package text
 
 import (
+	"math"
 	"os/exec"
 	"strings"
 	"testing"
@@ -45,5 +46,13 @@ func TestDurationNamesNoSaturatedValue(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestThousands(t *testing.T) {
+	for n, want := range map[int]string{
+		0: "0", 999: "999", 1000: "1,000", -100: "-100", -123456: "-123,456", math.MinInt64: "-9,223,372,036,854,775,808",
+	} {
+		assert.Equal(t, Thousands(n), want)
 	}
 }

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -49,7 +50,9 @@ func countSurplusRows(ctx context.Context, j *job.Job, db RowFinder, r *route.Ro
 	if err != nil {
 		return 0, err
 	}
-	redisKeys := lists.Distinct(append(known, pending...))
+	redisKeys := append(known, pending...)
+	slices.Sort(redisKeys)
+	redisKeys = slices.Compact(redisKeys)
 
 	count := 0
 	err = EachSurplus(ctx, j, db, r, redisKeys, func(deletes []Change) { count += len(deletes) })
@@ -126,5 +129,6 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 	if err != nil {
 		return nil, err
 	}
-	return lists.Distinct(keys), nil
+	slices.Sort(keys)
+	return slices.Compact(keys), nil
 }

@@ -51,7 +51,7 @@ func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
 	sum.Fields = slices.Clone(newer.Fields)
 	for column := keyWidth; column < len(merged); column++ {
 		switch want := merged[column]; {
-		case IsSameCell(want, newerCells[column]):
+		case IsSameCell(want, newerCells[column]): // the copy already has this value
 		case IsSameCell(want, olderCells[column]):
 			r.Mapper.CopyText(&sum, older, column)
 		default:

@@ -202,7 +202,7 @@ WHERE ` + mysqlIsTable + ` AND SEQ_IN_INDEX = 1 AND INDEX_TYPE = 'BTREE'` + high
 	return cascades, indexed, s.catalogArgs(info)
 }
 
-func (s mysql) isPartitioned(ctx context.Context, q Queryer, info *tableInfo) (found bool, err error) {
+func (s mysql) isPartitioned(ctx context.Context, q Queryer, info *tableInfo) (bool, error) {
 	const text = "SELECT count(*) > 0 FROM information_schema.TABLES WHERE " + mysqlIsTable +
 		" AND CREATE_OPTIONS LIKE '%partitioned%'"
 	return queryValue[bool](ctx, q, text, s.catalogArgs(info)...)

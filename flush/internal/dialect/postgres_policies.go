@@ -88,7 +88,7 @@ func (postgres) readPolicies(ctx context.Context, q Queryer, t *securedTable) er
 	return query(ctx, q, scan, postgresPoliciesQuery, t.quotedName)
 }
 
-func (postgres) maySwitchRole(ctx context.Context, q Queryer, calls, quotedName string) (maySwitch bool, err error) {
+func (postgres) maySwitchRole(ctx context.Context, q Queryer, calls, quotedName string) (bool, error) {
 	return queryValue[bool](ctx, q, postgresRoleSwitchQuery, calls, quotedName)
 }
 

@@ -268,7 +268,7 @@ func warnOfColumnLosses(losses *warnings, p *plan, i int) {
 		return
 	}
 
-	precisionLoss := cmp.Or(p.describeTimeLoss(i), p.describeNumberLoss(i), codec.loss)
+	precisionLoss := cmp.Or(p.describeTimeLoss(i), p.describeNumberLoss(i), codec.loss) // the last is database-specific
 	problems := []string{precisionLoss}
 	if !p.isKeyColumn(i) && mapped.Type.Kind == value.Text {
 		problems = append(problems, describeMisreading(codec.enforced))
@@ -294,6 +294,7 @@ func warnOfAmbiguousKeys(losses *warnings, p *plan) {
 	}
 }
 
+// describeTimeLoss describes the precision that a time loses in column i, or returns "".
 func (p *plan) describeTimeLoss(i int) string {
 	kind := p.columns[i].Type.Kind
 	codec := &p.codecs[i]

@@ -51,10 +51,10 @@ func compareRows(change *batch.Change, stored [][]any, expect expectation) []Dif
 	var found []rows.Difference
 	for i, redisRow := range redisRows {
 		switch {
-		case replaced[i]:
+		case replaced[i]: // a later row has the same primary key
 		case counterparts[i] != nil:
 			found = append(found, compareColumns(r, redisRow, counterparts[i], expect)...)
-		case !r.DropsWithoutRow: // otherwise, the mapping is meant to discard values without a row
+		case !r.DropsWithoutRow: // a mapping that discards values without a row isn't missing one
 			found = append(found, rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
 		}
 	}

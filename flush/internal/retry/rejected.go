@@ -27,10 +27,10 @@ func (l *WaitList) countRejection(change *batch.Change, now time.Time) {
 	rejected.attempts++
 	rejected.triedAt = now
 
-	// Under no_row: drop, the worker checks for late parents instead of backing off. And a dirty key waits at least
-	// MinDelay before it is read again (RequeueDelay), so only a longer delay has to be recorded.
+	// A dirty key waits at least MinDelay before it is read again (RequeueDelay), so only a longer delay is recorded.
 	delay := rejected.attempts.backoff(len(l.rejected))
-	if !change.Route.DropsMissingParents && delay > MinDelay {
+	backsOff := !change.Route.DropsMissingParents // under no_row: drop, the worker checks for late parents instead
+	if backsOff && delay > MinDelay {
 		rejected.dueAt = now.Add(delay)
 	}
 }

@@ -87,46 +87,46 @@ func hasTrailingSpace(key primaryKey) bool {
 	})
 }
 
-// A surplusSearch says which stored rows have no entry in Redis. It has the rows.KeyID of every primary key seen so far,
-// whether in the table or in Redis.
+// A surplusSearch is true for the stored rows that have no entry in Redis. It has the rows.KeyID of every primary key
+// seen so far, whether in the table or in Redis.
 type surplusSearch map[string]bool
 
 func newSurplusSearch(stored []primaryKey) surplusSearch {
-	isSurplus := make(surplusSearch, len(stored))
+	search := make(surplusSearch, len(stored))
 	for _, key := range stored {
-		isSurplus[rows.KeyID(key)] = true
+		search[rows.KeyID(key)] = true
 	}
-	return isSurplus
+	return search
 }
 
 // ruleOutReturned rules out the suspects whose entries are in Redis after all.
-func (isSurplus surplusSearch) ruleOutReturned(contents []batch.Contents) {
+func (search surplusSearch) ruleOutReturned(contents []batch.Contents) {
 	for _, content := range contents {
 		for _, key := range content.PrimaryKeys {
-			delete(isSurplus, rows.KeyID(key))
+			delete(search, rows.KeyID(key))
 		}
 	}
 }
 
 // ruleOutExactMatches rules out the rows that have an entry with an identical primary key. It returns the distinct
 // primary keys of the other entries.
-func (isSurplus surplusSearch) ruleOutExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
+func (search surplusSearch) ruleOutExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
 	for _, content := range contents {
 		for _, key := range content.PrimaryKeys {
 			id := rows.KeyID(key)
-			if _, seen := isSurplus[id]; !seen {
+			if _, seen := search[id]; !seen {
 				unmatched = append(unmatched, key)
 			}
-			isSurplus[id] = false
+			search[id] = false
 		}
 	}
 	return unmatched
 }
 
 // filterSurplus returns the stored rows that still count as surplus. It overwrites its argument.
-func (isSurplus surplusSearch) filterSurplus(stored []primaryKey) []primaryKey {
+func (search surplusSearch) filterSurplus(stored []primaryKey) []primaryKey {
 	return slices.DeleteFunc(stored, func(key primaryKey) bool {
-		return !isSurplus[rows.KeyID(key)] || !couldComeFromRedis(key)
+		return !search[rows.KeyID(key)] || !couldComeFromRedis(key)
 	})
 }
 
@@ -138,15 +138,15 @@ func couldComeFromRedis(key primaryKey) bool {
 	})
 }
 
-func (isSurplus surplusSearch) ruleOut(keys []primaryKey) {
+func (search surplusSearch) ruleOut(keys []primaryKey) {
 	for _, key := range keys {
-		isSurplus[rows.KeyID(key)] = false
+		search[rows.KeyID(key)] = false
 	}
 }
 
 // groupByOwner ends the search. For each element of contents, it returns the candidates that belong to it and are still
 // surplus.
-func (isSurplus surplusSearch) groupByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
+func (search surplusSearch) groupByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
 	indexByOwner := make(map[string]int)
 	for i, content := range contents {
 		indexByOwner[rows.KeyID(content.Owner)] = i
@@ -158,13 +158,13 @@ func (isSurplus surplusSearch) groupByOwner(candidates []primaryKey, contents []
 		id := rows.KeyID(key)
 		owner := key[:ownerWidth]
 		i, isOwned := indexByOwner[rows.KeyID(owner)]
-		if !isOwned || !isSurplus[id] {
+		if !isOwned || !search[id] {
 			continue
 		}
 		surplus[i] = append(surplus[i], key)
 
 		// A table without a unique index can have the same primary key twice, but it must be listed only once.
-		isSurplus[id] = false
+		search[id] = false
 	}
 	return surplus
 }

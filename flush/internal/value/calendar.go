@@ -89,7 +89,7 @@ func (w wallTime) offsetIn(zone *time.Location) int64 {
 	}
 
 	// A repeated time occurs with both offsets. A skipped one, like 02:30 when the clocks jump from 02:00 to 03:00,
-	// occurs with neither.
+	// occurs with neither. Both get the earlier offset.
 	if w.occursWithOffset(zone, after) && !w.occursWithOffset(zone, before) {
 		return after
 	}

@@ -19,7 +19,8 @@ func Slot(key string) uint16 {
 		key = tag
 	}
 
-	// The polynomial is x^16 + x^12 + x^5 + 1, so each term takes one shift for a whole byte.
+	// This is the bytewise form of the CRC. Its polynomial is x^16 + x^12 + x^5 + 1, so each term takes one shift. The
+	// term x^12 also feeds the high half of a byte's quotient back into its low half.
 	var crc uint16
 	for i := range len(key) {
 		quotient := crc>>8 ^ uint16(key[i])

@@ -98,20 +98,21 @@ func union(a, b []string) []string {
 // Rule returns an ACL SETUSER command, quoted for the redis-cli prompt, that creates a user with only these permissions
 // and those needed to connect. Leave Channels empty for Redis 6.0, which has no channel permissions.
 func (r Requirements) Rule(user string) string {
-	words := append([]string{"on", ">PASSWORD", "resetkeys"}, patternRights("~", r.Keys)...)
+	words := append([]string{"on", ">PASSWORD", "resetkeys"}, withSign("~", r.Keys)...)
 	if len(r.Channels) > 0 {
-		words = slices.Concat(words, []string{"resetchannels"}, patternRights("&", r.Channels))
+		words = slices.Concat(words, []string{"resetchannels"}, withSign("&", r.Channels))
 	}
 
-	return Grant(user, slices.Concat(words, []string{"-@all"}, patternRights("+", r.Commands), []string{"+hello", "+ping"}))
+	return Grant(user, slices.Concat(words, []string{"-@all"}, withSign("+", r.Commands), []string{"+hello", "+ping"}))
 }
 
 // Permissions returns the requirements as ACL SETUSER rules.
 func (r Requirements) Permissions() []string {
-	return slices.Concat(patternRights("~", r.Keys), patternRights("&", r.Channels), patternRights("+", r.Commands))
+	return slices.Concat(withSign("~", r.Keys), withSign("&", r.Channels), withSign("+", r.Commands))
 }
 
-func patternRights(sign string, patterns []string) (words []string) {
+// withSign turns commands, or patterns of keys or channels, into ACL rules.
+func withSign(sign string, patterns []string) (words []string) {
 	if slices.Contains(patterns, "*") { // Redis rejects further patterns after *
 		return []string{sign + "*"}
 	}

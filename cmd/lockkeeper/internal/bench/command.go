@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -125,9 +124,7 @@ func printBench(a *cli.App, result *Result, asJSON bool) error {
 		return result.Print(a.Stdout)
 	}
 
-	encoder := json.NewEncoder(a.Stdout)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(result)
+	return cli.PrintJSON(a.Stdout, result)
 }
 
 // explainBench converts err to a user-facing error.

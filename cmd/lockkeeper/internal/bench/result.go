@@ -102,7 +102,7 @@ func newTiming(t *tally, clients []*client, workers int, cost Cost) *Timing {
 
 // project extrapolates the renewals and leases that one connection, one client core and one Redis core can sustain.
 func (r *Renewals) project(busy time.Duration) {
-	r.Connection = *rounded(float64(r.Count) / busy.Seconds())
+	r.Connection = *rounded(float64(r.Count) / max(busy, time.Microsecond).Seconds()) // a coarse clock can report 0
 	r.LeasesConnection = math.Floor(r.Connection * renewEvery)
 	of := func(cpu *float64) (perSecond, leases *float64) {
 		if cpu == nil || *cpu <= 0 {

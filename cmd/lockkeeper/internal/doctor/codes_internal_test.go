@@ -38,7 +38,7 @@ func TestChecksCreateNoWarningWithoutCode(t *testing.T) {
 		file, err := parser.ParseFile(files, path, nil, 0)
 		require.NoError(t, err)
 		for node := range ast.Preorder(file) {
-			fields := fieldsOfLiteral(node)
+			fields := fieldsSetBy(node)
 			if fields["Level"] == "Warning" && !strings.HasSuffix(path, "_test.go") {
 				warnings++
 				assert.NotEqual(t, fields["Code"], "", "the warning needs a Code", files.Position(node.Pos()))
@@ -49,17 +49,22 @@ func TestChecksCreateNoWarningWithoutCode(t *testing.T) {
 	assert.Greater(t, warnings, 0)
 }
 
-// fieldsOfLiteral returns the source text of each keyed field, if node is a composite literal.
-func fieldsOfLiteral(node ast.Node) map[string]string {
-	literal, ok := node.(*ast.CompositeLit)
-	if !ok {
-		return nil
-	}
-
+// fieldsSetBy returns the source text of each field that node sets, if it is a composite literal or a case of a switch.
+func fieldsSetBy(node ast.Node) map[string]string {
 	fields := make(map[string]string)
-	for _, element := range literal.Elts {
-		if field, ok := element.(*ast.KeyValueExpr); ok {
-			fields[types.ExprString(field.Key)] = types.ExprString(field.Value)
+	switch node := node.(type) {
+	case *ast.CompositeLit:
+		for _, element := range node.Elts {
+			if field, ok := element.(*ast.KeyValueExpr); ok {
+				fields[types.ExprString(field.Key)] = types.ExprString(field.Value)
+			}
+		}
+	case *ast.CaseClause:
+		for _, statement := range node.Body {
+			if assignment, ok := statement.(*ast.AssignStmt); ok {
+				_, field, _ := strings.Cut(types.ExprString(assignment.Lhs[0]), ".")
+				fields[field] = types.ExprString(assignment.Rhs[0])
+			}
 		}
 	}
 
