@@ -82,8 +82,9 @@ type Replicas struct {
 
 	needsRunID bool // scripts must read the run ID, by which Sentinel identifies a server
 
-	guessed atomic.Bool // see guessPlan
-	tenure  tenure
+	guessed    atomic.Bool // see guessPlan
+	tenure     tenure
+	departures departureWatch
 
 	mu    sync.Mutex
 	plans map[uint16]waitPlan // by hash slot
@@ -420,8 +421,7 @@ func (r *Replicas) poll(ctx context.Context, key string, plan waitPlan, last Pri
 // explainLacking returns the error for a replica that lacks a write of p.
 func explainLacking(p Primary, addr string) error {
 	if addr == hiddenAddr {
-		return fmt.Errorf("%w: a Sentinel is unresponsive, and may have promoted a replica %s; "+
-			"if this persists, make all Sentinels reachable from this host", ErrNotReplicated, addr)
+		return fmt.Errorf("%w: a replica %s has left, and an unresponsive Sentinel may have promoted it", ErrNotReplicated, addr)
 	}
 
 	if slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Addr == addr }) {
@@ -456,6 +456,8 @@ func (r *Replicas) findLacking(ctx context.Context, p Primary, need Need) ([]str
 		return nil, explainReplaced(views.Promoted(p))
 	case need.OnlyPrimary:
 		return nil, nil
+	case r.departures.mayBePromoted(p, views):
+		return []string{hiddenAddr}, nil
 	}
 
 	return views.Lacking(p, need.Urgent), nil

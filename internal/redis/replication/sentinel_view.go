@@ -250,15 +250,8 @@ func (v View) unknown(p Primary) Primary {
 // overduePing is how long a Sentinel's ping must be pending before a renewal treats the replica as unresponsive.
 const overduePing = 200 * time.Millisecond
 
-// hiddenAddr stands for the address of a replica that the Sentinels don't list.
-const hiddenAddr = "with replica-announced no"
-
-// lacking is Views.Lacking for the replicas that one Sentinel knows. partial is Views.Partial.
+// lacking is Views.Lacking for the replicas that one Sentinel lists. partial is Views.Partial.
 func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
-	if partial && v.missesHidden(p) { // the Sentinel that didn't respond may have promoted it
-		addrs = append(addrs, hiddenAddr)
-	}
-
 	// With host names, a Sentinel can list a replica under another address than the primary does, or twice.
 	// renamed counts the primary's replicas that the Sentinel does not list by their address, and seen has the run ids
 	// that are accounted for.

@@ -173,25 +173,3 @@ func TestViewsWaitForFormerPrimaryIfAViewIsMissing(t *testing.T) {
 		})
 	}
 }
-
-// The Sentinel counts replica h:3, but doesn't list it.
-func TestViewsWaitForUnannouncedReplicaIfAViewIsMissing(t *testing.T) {
-	for name, tt := range map[string]struct {
-		info, peerFlags string
-		wantWait        bool
-	}{
-		"the replica may have been promoted": {info: unlisted, peerFlags: "sentinel", wantWait: true},
-		"the replica has the write":          {info: caughtUp, peerFlags: "sentinel"},
-		"the other Sentinel is down":         {info: unlisted, peerFlags: "s_down,sentinel"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			views := replication.Views{view(fields{"num-slaves": "2"}, nil)}
-			views[0].Replicas = views[0].Replicas[:1]
-			views[0].Peers = []fields{watched(fields{"flags": tt.peerFlags})}
-			primary := primaryWith(tt.info)
-
-			assert.Equal(t, views.Lacking(primary, forGrant) != nil, tt.wantWait, "whether a grant waits")
-			assert.Equal(t, views.Lacking(primary, forRenewal) != nil, tt.wantWait, "whether a renewal waits")
-		})
-	}
-}
