@@ -79,11 +79,8 @@ func (w *writer) deleteSurplus(ctx context.Context, pkPrefixes, wanted [][]any) 
 	p := w.plan
 	excludedVersion := w.version
 	untouched, err = readRows(ctx, w.tx, p.keyPlan, pkPrefixes, excludedVersion, math.MaxInt)
-	if err != nil {
+	if err != nil || len(untouched) == 0 {
 		return nil, err
-	}
-	if len(untouched) == 0 {
-		return nil, nil
 	}
 
 	surplus, err := w.findSurplus(ctx, untouched, wanted)

@@ -243,11 +243,8 @@ func ambiguousType(dbColumn *columnInfo) string {
 // that can treat different values as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
 	p, err := db.refreshPlanWithIndexes(ctx, q, t)
-	if err != nil {
+	if err != nil || !p.exists() {
 		return nil, err
-	}
-	if !p.exists() {
-		return nil, nil
 	}
 
 	var losses warnings

@@ -111,11 +111,8 @@ func (v *verifier) selectPersistent(ctx context.Context) (findings, error) {
 // flushed value both before and after the comparison.
 func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
 	digestsBefore, err := v.findUnchangedKeys(ctx, keys)
-	if err != nil {
+	if err != nil || len(digestsBefore) == 0 {
 		return nil, err
-	}
-	if len(digestsBefore) == 0 {
-		return nil, nil
 	}
 
 	unchangedKeys := slices.Sorted(maps.Keys(digestsBefore))

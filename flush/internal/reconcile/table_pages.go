@@ -55,11 +55,8 @@ func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, visit fun
 	limit := firstPageKeys
 	for {
 		pkPrefixes, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, limit)
-		if err != nil {
+		if err != nil || len(pkPrefixes) == 0 {
 			return err
-		}
-		if len(pkPrefixes) == 0 {
-			return nil
 		}
 
 		page, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, r.Table, pkPrefixes, maxPageBytes)

@@ -34,11 +34,8 @@ func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 	v.result.Keys += len(keys)
 
 	before, err := v.verifyFirstRounds(ctx, keys)
-	if err != nil {
+	if err != nil || len(before) == 0 {
 		return err
-	}
-	if len(before) == 0 {
-		return nil
 	}
 
 	isDirty, err := v.findDirty(ctx, before.keys())

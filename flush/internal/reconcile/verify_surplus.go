@@ -16,11 +16,8 @@ import (
 // at which its Redis key isn't dirty.
 func (v *verifier) verifySurplus(ctx context.Context, keys []string) error {
 	before, err := v.findSurplus(ctx, keys)
-	if err != nil {
+	if err != nil || len(before) == 0 {
 		return err
-	}
-	if len(before) == 0 {
-		return nil
 	}
 
 	overdue := overdueDeletes{rowIDs: make(map[string]bool)}

@@ -105,11 +105,8 @@ func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *wa
 
 	// Each importing node is represented by a key name that routes requests to it.
 	importers, err := r.findImporters(ctx, before)
-	if err != nil {
+	if err != nil || len(importers) == 0 {
 		return err
-	}
-	if len(importers) == 0 {
-		return nil
 	}
 	for _, routingKey := range importers {
 		if err := r.scanServer(ctx, []string{routingKey}, patterns, w); err != nil {

@@ -70,7 +70,7 @@ func Parse(text string) (Type, error) {
 	params, hasClosing := strings.CutSuffix(rest, ")")
 	kind := Kind(slices.Index(kindNames, name))
 	if !kind.isValid() || hasOpening != hasClosing {
-		return Type{}, fmt.Errorf("unknown type %s: one of %s", quote(text), Names())
+		return Type{}, fmt.Errorf("unknown type %s: one of %s", quote(text), typeNames)
 	}
 
 	switch {
@@ -157,10 +157,8 @@ func (k Kind) isValid() bool { return Text <= k && k <= JSON }
 
 func (u Unit) isValid() bool { return RFC3339 <= u && u <= Nanos }
 
-// Names lists the types, for messages.
-func Names() string {
-	return "text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp, timestamp(s|ms|us|ns), date, uuid, json"
-}
+// typeNames lists the types, for messages.
+const typeNames = "text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp, timestamp(s|ms|us|ns), date, uuid, json"
 
 // String returns the name that Parse reads. For an invalid type, it returns a text that Parse
 // rejects.

@@ -85,7 +85,7 @@ func TestParseRejectsInvalidTypeNames(t *testing.T) {
 
 func TestNamesListsEveryKind(t *testing.T) {
 	for k := Text; k <= JSON; k++ {
-		assert.Contains(t, Names(), k.String())
+		assert.Contains(t, typeNames, k.String())
 	}
 }
 
