@@ -135,7 +135,7 @@ func (w *writer) expectLateParking() { w.mayParkLate = true }
 // MaxBatch is the maximum number of dirty keys in a batch. It equals flush.MaxBatch.
 const MaxBatch = 5000
 
-// maxQueueBatch is the number of consumed entries per batch that fits the worker's memory budget of 80 MiB.
+// maxQueueBatch is the number of consumed entries per batch that fits the worker's memory budget of 100 MiB.
 const maxQueueBatch = 12_000
 
 // maxBatchSize returns the size up to which batches may grow. A job that only consumes queues gets the higher limit,
