@@ -20,10 +20,10 @@ screenshots: deps-all ## dist/screenshots/: screenshots of the dashboard with an
 bench: deps ## benchmarks of a free lock, compared with the raw commands of the same client
 	cd lab && go test -run '^$$' -bench . -benchmem ./bench/...
 
-bench-peers: deps ## compare Lockkeeper with other lock libraries, about 30 minutes; ARGS=-quick takes less
+bench-peers: deps ## compare Lockkeeper with other lock libraries, about 35 minutes; ARGS=-quick takes less
 	@$(call lab,bench)
 
-bench-flush: deps ## flushes from Redis into each database: speed, round trips, distance, cluster and memory, up to 30 minutes; ARGS=-quick takes 5
+bench-flush: deps ## flushes from Redis into each database: speed, round trips, distance, cluster and memory, about 35 minutes; ARGS=-quick takes 5
 	@$(call lab,flushbench)
 
 bench-scripts: deps ## how long each Lua script blocks Redis at its limits, two minutes; ARGS='-only RE -runs N'

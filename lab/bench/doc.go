@@ -8,7 +8,7 @@
 // final value is wrong.
 //
 // The report ends with Lockkeeper's results relative to the best other library, and to the upper bound set by its bare
-// scripts. A run takes about 30 minutes, including 17 for S12.
+// scripts. A run takes about 35 minutes, including 19 for S12.
 //
 //	S1      an uncontended lock, one goroutine
 //	S1try   Try on a held lock, one goroutine

@@ -89,7 +89,12 @@ func (c chart) draw(b *bytes.Buffer, figures []figure, scale float64) {
 			fmt.Fprintf(b, `<rect class="%s" width="%.1f" height="%d" opacity="0.5"/>`, class, f.high*scale, barHeight)
 		}
 
-		fmt.Fprintf(b, `<text x="%.1f" dx="6" y="11">%s</text></g>`+"\n", f.high*scale, f.text)
+		valueAt := f.high
+		if c.unit == loopRatio {
+			valueAt = max(valueAt, 1) // the dashed line would cross the value
+		}
+
+		fmt.Fprintf(b, `<text x="%.1f" dx="6" y="11">%s</text></g>`+"\n", valueAt*scale, f.text)
 	}
 
 	if c.unit == loopRatio {
