@@ -120,9 +120,11 @@ func (*mariadb) readyMessage() string     { return ": ready for connections" }
 func (*mariadb) portInUseMessage() string { return "Do you already have another" }
 func (*mariadb) quitSignal() string       { return "KILL" }
 
+// client doesn't verify the certificate. Since MariaDB 11.4, a client does so by default, and then rejects a server
+// without TLS: see --ssl-verify-server-cert in mariadb --help.
 func (m *mariadb) client(ctx context.Context, s *Server, database, statement string) *exec.Cmd {
 	return m.run(ctx, m.shell, "--host=127.0.0.1", "--protocol=tcp", "--port="+strconv.Itoa(s.port),
-		"--user="+admin, "--password="+admin, "--execute="+statement, "--database="+database)
+		"--loose-skip-ssl-verify-server-cert", "--user="+admin, "--password="+admin, "--execute="+statement, "--database="+database)
 }
 
 func (*mariadb) url(s *Server, database string) string {
