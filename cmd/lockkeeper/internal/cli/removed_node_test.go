@@ -21,9 +21,16 @@ func TestRemovedSeedNodeIsSkipped(t *testing.T) {
 		require.Len(t, primaries, 1)
 	}
 
+	// Redis 6.2 lacks CLUSTER SHARDS, and go-redis then returns that error instead of the one from CLUSTER SLOTS.
+	want := "CLUSTERDOWN"
+	cluster := connectTo(t, "redis-cluster://"+member.Addr()+"?read_timeout=1m")
+	if err := cluster.Redis.ClusterShards(t.Context()).Err(); err != nil {
+		want = "Unknown subcommand"
+	}
+
 	alone := connectTo(t, "redis-cluster://"+removed.Addr()+"?read_timeout=1m")
 	err := alone.Redis.Get(t.Context(), "key").Err()
-	assert.ErrorContains(t, err, "CLUSTERDOWN", "without another seed node")
+	assert.ErrorContains(t, err, want, "without another seed node")
 }
 
 func TestRemovedNodeHookAllowsPipelines(t *testing.T) {
