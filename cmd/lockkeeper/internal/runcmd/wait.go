@@ -164,7 +164,8 @@ func (w *lockWait) watchHolder() {
 // pollHolder reads the lock's holder, and logs it if a message is due. The connection logs outages.
 func (w *lockWait) pollHolder() {
 	lock, err := w.readLock(w.ctx)
-	if err != nil || !lock.Held {
+	isGranted := slices.ContainsFunc(monitor.Holds(&lock), func(h lockkeeper.Hold) bool { return w.locks.Owns(h.Holder) })
+	if err != nil || !lock.Held || isGranted { // Redis grants the lock before the wait is over
 		return
 	}
 
