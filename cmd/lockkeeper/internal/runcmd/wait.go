@@ -163,9 +163,8 @@ func (w *lockWait) watchHolder() {
 
 // pollHolder reads the lock's holder, and logs it if a message is due. The connection logs outages.
 func (w *lockWait) pollHolder() {
-	lock, err := w.readLock(w.ctx)
-	isGranted := slices.ContainsFunc(monitor.Holds(&lock), func(h lockkeeper.Hold) bool { return w.locks.Owns(h.Holder) })
-	if err != nil || !lock.Held || isGranted { // Redis grants the lock before the wait is over
+	lock, isBlocked := w.readLock(w.ctx)
+	if !isBlocked {
 		return
 	}
 
@@ -188,12 +187,15 @@ func (w *lockWait) pollHolder() {
 	w.log.Info(fmt.Sprintf("waiting for %q%s, %s", w.name, since, w.heldBy(&lock)))
 }
 
-// readLock returns the holders of the lock, and its first waiter.
-func (r *lockedRun) readLock(ctx context.Context) (lockkeeper.Queue, error) {
+// readLock returns the holders of the lock, and its first waiter. isBlocked is false if the read fails, the lock is
+// free, or this run is among the holders: Redis can grant the lock before the wait ends, or just after it times out.
+func (r *lockedRun) readLock(ctx context.Context) (q lockkeeper.Queue, isBlocked bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	return r.locks.Queue(ctx, r.name, 1)
+	q, err := r.locks.Queue(ctx, r.name, 1)
+	isGranted := slices.ContainsFunc(monitor.Holds(&q), func(h lockkeeper.Hold) bool { return r.locks.Owns(h.Holder) })
+	return q, err == nil && q.Held && !isGranted
 }
 
 // checkDeadlock returns an error if an enclosing command holds the lock. Even waiting for another slot can
@@ -237,6 +239,8 @@ func (r *lockedRun) heldBy(q *lockkeeper.Queue) string {
 
 	line := "held by " + holders
 	switch holds := monitor.Holds(q); {
+	case q.Holder == lockkeeper.Holder{}: // the wait timed out just as the holder released the lock
+		return "held by another process"
 	case len(holds) > 1:
 	case holds[0].Left < 0:
 		line += ", without a TTL: until the key " + r.locks.Prefix() + r.name + " is deleted"

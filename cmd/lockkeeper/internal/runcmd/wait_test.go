@@ -33,21 +33,15 @@ func TestWaitLogsOnlyOtherHolders(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			server := lockkeepertest.NewMemory()
-			newRun := func(holds bool) *lockedRun {
-				r := parseRun(t, slices.Concat(tt.flags, []string{"x", "--", "true"})...)
-				locks, err := lockkeeper.New(server, lockkeeper.Config{Label: "web1/1"})
-				require.NoError(t, err)
-				r.locks = locks
-				t.Cleanup(func() { assert.NoError(t, locks.Close(context.Background())) })
-				if holds {
-					_, err = r.lock().Try(t.Context())
-					require.NoError(t, err)
-				}
-
-				return r
+			other, run := connectRun(t, server, tt.flags...), connectRun(t, server, tt.flags...)
+			if tt.otherHolds {
+				grantLock(t, other)
 			}
-			newRun(tt.otherHolds)
-			wait := lockWait{lockedRun: newRun(tt.runHolds), ctx: t.Context()}
+			if tt.runHolds {
+				grantLock(t, run)
+			}
+
+			wait := lockWait{lockedRun: run, ctx: t.Context()}
 			var log strings.Builder
 			wait.log = slog.New(slog.NewTextHandler(&log, nil))
 
@@ -56,6 +50,53 @@ func TestWaitLogsOnlyOtherHolders(t *testing.T) {
 			assert.Equal(t, strings.Contains(log.String(), "held by"), tt.wantLog, log.String())
 		})
 	}
+}
+
+// Redis can grant the lock just as the wait times out.
+func TestTimeoutMessageAfterALateGrant(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		name   string
+		flags  []string
+		holder lockkeeper.Holder // from the HeldError
+		want   string
+	}{
+		{name: "mutex", want: `"x" is held by another process; gave up after 1s`},
+		{
+			name: "slot", flags: []string{"--slots", "2"}, holder: lockkeeper.Holder{Owner: "group", Slots: 2, Group: 2},
+			want: `"x" is held by 2 holders`,
+		},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			run := connectRun(t, lockkeepertest.NewMemory(), append(tt.flags, "--wait", "1s")...)
+			grantLock(t, run)
+
+			err := run.acquireError(&lockkeeper.HeldError{Name: "x", Holder: tt.holder})
+
+			assert.Contains(t, err.Error(), tt.want)
+			assert.NotContains(t, err.Error(), "web1/1")
+		})
+	}
+}
+
+// connectRun returns a run for the lock "x" whose client has the label web1/1.
+func connectRun(t *testing.T, server lockkeeper.Conn, flags ...string) *lockedRun {
+	t.Helper()
+	locks, err := lockkeeper.New(server, lockkeeper.Config{Label: "web1/1"})
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, locks.Close(context.Background())) })
+
+	r := parseRun(t, slices.Concat(flags, []string{"x", "--", "true"})...)
+	r.locks = locks
+	return r
+}
+
+func grantLock(t *testing.T, r *lockedRun) {
+	t.Helper()
+	_, err := r.lock().Try(t.Context())
+	require.NoError(t, err)
 }
 
 func TestRunWarnsThatAnUnansweredRequestMayHoldTheLock(t *testing.T) {
