@@ -248,6 +248,9 @@ func (b *bench) tryHandoff(ctx context.Context, first, second *client) error {
 		return err
 	}
 
+	// This fails, but it connects and loads the script, so that the next request arrives before the release.
+	_, _ = second.locks.Mutex(name).Try(ctx)
+
 	waiting := make(chan error, 1)
 	go func() {
 		lease, err := second.locks.Mutex(name).Acquire(ctx)
@@ -277,11 +280,9 @@ func (b *bench) announce() {
 
 func (b *bench) note(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if slices.Contains(b.out.Notes, text) {
-		return
+	if !slices.Contains(b.out.Notes, text) {
+		b.out.Notes = append(b.out.Notes, text)
 	}
-
-	b.out.Notes = append(b.out.Notes, text)
 }
 
 func count(n int, one, many string) string {
