@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // A requiredCase edits a mapping that lacks a required setting.
@@ -242,6 +243,9 @@ type tableCase struct {
 // until answer has edited it.
 func checkTableCase(t *testing.T, tt tableCase, m flush.Mapping, setting string, answer func(*flush.Mapping)) {
 	flushtest.ForDatabases(t, []string{tt.server}, func(t *testing.T, env *flushtest.Env) {
+		if strings.Contains(tt.columns, "gen_random_uuid") && storetest.PostgresMajor(t, env.DB) < 13 {
+			t.Skip("gen_random_uuid needs PostgreSQL 13: https://www.postgresql.org/docs/13/release-13.html")
+		}
 		const count = "SELECT count(*) FROM t"
 		env.Exec("CREATE TABLE t (" + tt.columns + ")")
 		env.SetMarked("a:1", "v", "2026-01-02T10:00:00Z")

@@ -273,10 +273,12 @@ type registryCounter struct {
 }
 
 func (c *registryCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	if len(keys) > 0 && strings.Contains(keys[0], "tenant") && strings.HasSuffix(keys[0], ":lk-registry") {
+	reply, err := c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
+	isRegistry := len(keys) > 0 && strings.Contains(keys[0], "tenant") && strings.HasSuffix(keys[0], ":lk-registry")
+	if isRegistry && err == nil { // on Redis 6, the form with a shebang fails first
 		c.reads.Add(1)
 	}
-	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
+	return reply, err
 }
 
 // review makes a running session review its mappings, as it does every few seconds, while the others are running.

@@ -2,11 +2,13 @@ package sink_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -143,6 +145,9 @@ func TestRoundingAlongsideTheClock(t *testing.T) {
 	} {
 		t.Run(tt.column+" "+tt.value, func(t *testing.T) {
 			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				if strings.Contains(tt.value, "date_bin") && storetest.PostgresMajor(t, env.DB) < 14 {
+					t.Skip("date_bin needs PostgreSQL 14: https://www.postgresql.org/docs/14/release-14.html")
+				}
 				env.Exec("CREATE TABLE usage (id bigint, at " + tt.column + ", updated_at timestamptz)")
 				m := statementMapping("INSERT INTO usage VALUES (:id, "+tt.value+", now())", "id int64", "at timestamp")
 
@@ -152,7 +157,7 @@ func TestRoundingAlongsideTheClock(t *testing.T) {
 					assert.ErrorContains(t, err, tt.wantErr)
 					return
 				}
-				assert.NoError(t, err)
+				require.NoError(t, err)
 				env.EditMappings(m)
 				env.SetMarked("edit:1", "at", "2027-01-31T20:20:30Z")
 				env.PassUntilIdle(env.NewSession())
