@@ -248,7 +248,8 @@ func (b *bench) tryHandoff(ctx context.Context, first, second *client) error {
 		return err
 	}
 
-	// This fails, but it connects and loads the script, so that the next request arrives before the release.
+	// Warm up the connection and the script cache, so that Acquire reaches Redis before the release. The lock is held, so
+	// an error is expected.
 	_, _ = second.locks.Mutex(name).Try(ctx)
 
 	waiting := make(chan error, 1)
