@@ -2,7 +2,6 @@ package flush_test
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -14,10 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -170,7 +167,7 @@ func TestHostileValuesAreStoredIdenticallyOrParked(t *testing.T) {
 		})
 
 		s := env.NewSession()
-		env.AssertStats(passUntilUnlocked(env, s), flush.Stats{Keys: len(cases), Upserts: good, Parked: len(cases) - good})
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: len(cases), Upserts: good, Parked: len(cases) - good})
 		env.AssertDirtyAndParked(0, len(cases)-good)
 		assertHostileCases(env, cases)
 
@@ -286,21 +283,6 @@ func formatSQLValue(t *testing.T, typ string, v any) string {
 		return v.UTC().Format("2006-01-02T15:04:05.000000Z")
 	}
 	return fmt.Sprint(v)
-}
-
-// passUntilUnlocked is RunPassWith for large values. On a loaded host, MySQL can take so long to lock their rows
-// that the worker assumes contention, and defers them to a later pass.
-func passUntilUnlocked(env *flushtest.Env, s *flush.Session) (total flush.Stats) {
-	env.T.Helper()
-	redistest.WaitFor(env.T, "no row is busy", func() bool {
-		stats, err := s.Pass(env.T.Context())
-		if !errors.Is(err, dialect.ErrBusy) {
-			require.NoError(env.T, err)
-		}
-		total.Add(stats)
-		return err == nil
-	})
-	return total
 }
 
 func TestValueLargerThanPacketParksOnlyItsKey(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
@@ -37,12 +38,23 @@ func (env *Env) RunPass() flush.Stats {
 }
 
 // RunPassWith runs one pass in an existing session.
+//
+// On MySQL, it repeats a pass that gives up on locked rows. The worker limits its lock waits there with
+// MAX_EXECUTION_TIME, so a server that stalls on a busy machine looks like a locked table, and the backoff can outlast
+// the pass. To test how long a pass waits for a lock, call Pass directly.
 func (env *Env) RunPassWith(s *flush.Session) flush.Stats {
 	env.T.Helper()
-	stats, err := s.Pass(env.T.Context())
-	require.NoError(env.T, err)
-
-	return stats
+	var total flush.Stats
+	redistest.WaitFor(env.T, "no row is locked", func() bool {
+		stats, err := s.Pass(env.T.Context())
+		total.Add(stats)
+		if errors.Is(err, dialect.ErrBusy) && env.Database.Kind == sqlfence.MySQL {
+			return false
+		}
+		require.NoError(env.T, err)
+		return true
+	})
+	return total
 }
 
 // PassUntilIdle runs passes until one finds no keys. A single pass may stop early if it reads a lot of data.
